@@ -229,8 +229,8 @@ worker-memory: setup ## Run ten workers behind a slow receiver for MINUTES=n, an
 	cargo build $(FAST) --example floods
 	TIDEGATE_BUDGET_WORKERS=10 TIDEGATE_BUDGET_SECONDS=$$((60 * $(or $(MINUTES),10))) cargo test $(FAST) --test recovery -- --nocapture stay_within_their_memory
 
-growth: setup ## Count the bytes and requests of a job's restore and retention, at one size and at ten times its parallelism and workers
-	cargo build $(ALL) --example counts
+growth: setup ## Count the bytes, requests, threads and memory of a job, at one size and at ten times its width, state and age
+	cargo build $(ALL) --example accounts
 	@TIDEGATE_GROWTH=1 cargo test $(ALL) --test recovery -- --nocapture --quiet --test-threads 1 growth::
 
 backlog: setup ## Copy MEGABYTES=n from Kafka to PostgreSQL and Kafka on a TaskManager with 300 MB; a restart is an error

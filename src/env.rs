@@ -131,6 +131,9 @@ impl StreamEnv {
         if config.flag("pipeline.operator-chaining.enabled") == Some(false) {
             graph.edit(GraphBuilder::disable_chaining);
         }
+        if args.max_parallelism.is_some() {
+            graph.edit(GraphBuilder::name_key_groups);
+        }
 
         StreamEnv {
             graph,
@@ -203,7 +206,7 @@ impl StreamEnv {
     /// use tidegate::prelude::*;
     ///
     /// let env = StreamEnv::with_parallelism(2);
-    /// assert_eq!((env.settings().parallelism, env.settings().max_parallelism), (2, 128));
+    /// assert_eq!((env.settings().parallelism, env.settings().max_parallelism), (2, 1024));
     /// ```
     pub fn settings(&self) -> &JobSettings {
         &self.settings

@@ -24,6 +24,7 @@ mod master;
 mod output;
 mod process;
 mod settings;
+mod shares;
 mod socket;
 #[cfg(test)]
 mod tests;

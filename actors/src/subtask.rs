@@ -9,6 +9,7 @@ mod outbox;
 mod preloaded;
 pub(crate) mod queries;
 mod rest;
+mod snapshot_progress;
 pub mod snapshots;
 
 use crate::network::network_memory::NetworkMemory;

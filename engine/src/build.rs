@@ -1,5 +1,9 @@
 //! The context in which the chain of one subtask is built.
 
+mod key_groups;
+
+pub use key_groups::restored_share;
+
 use crate::alignment::{AlignmentMember, WatermarkAlignment};
 use crate::channel::{EdgeId, Record};
 use crate::checkpoint::codec::decode;
@@ -21,9 +25,10 @@ use crate::splits::{CurrentSplit, SplitTracker};
 use crate::state::OperatorStates;
 use crate::sync::Mutex;
 use crate::waker::Waker;
+use key_groups::KeyGroups;
 use serde::{Deserialize, Serialize};
 use std::any::Any;
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::HashMap;
 use std::marker::PhantomData;
 use std::rc::Rc;
@@ -57,6 +62,7 @@ pub struct BuildContext {
     pub origin: RecordOrigin,
     /// The task that is built. Its chain may have vertices of other tasks, which are absent then.
     pub(crate) task: Option<TaskId>,
+    key_groups: OnceCell<KeyGroups>,
     sides: RefCell<HashMap<u64, RegisteredSide>>,
     splits: RefCell<HashMap<VertexId, SplitTracker>>,
     pub(crate) current_split: CurrentSplit,
@@ -101,6 +107,7 @@ impl BuildContext {
             stages: StageControl::default(),
             origin: RecordOrigin::default(),
             task: None,
+            key_groups: OnceCell::new(),
             sides: RefCell::default(),
             splits: RefCell::default(),
             current_split: CurrentSplit::default(),
@@ -124,6 +131,12 @@ impl BuildContext {
         Ends { produces: has(from), consumes: has(to) }
     }
 
+    /// Returns the number of key groups of a vertex in this attempt.
+    fn key_groups_of(&self, vertex: VertexId) -> u32 {
+        let restored = self.participant.restored().map(Arc::as_ref);
+        self.key_groups.get_or_init(|| KeyGroups::new(&self.job, restored)).of(&self.job, vertex)
+    }
+
     /// Returns the identity of an operator in checkpoints.
     pub fn identity(&self, operator: OperatorId) -> Identity {
         let vertex = self.job.vertex_of(operator);
@@ -131,7 +144,7 @@ impl BuildContext {
             uid: self.job.uid(operator),
             me: self.subtask_in(vertex),
             parallelism: self.job.parallelism(vertex),
-            max_parallelism: self.job.max_parallelism(vertex),
+            max_parallelism: self.key_groups_of(vertex),
         }
     }
 
@@ -163,7 +176,7 @@ impl BuildContext {
             me: if self.runs(to) { self.me } else { self.subtask_in(from) },
             producers: self.job.parallelism(from),
             consumers: self.job.parallelism(to),
-            max_parallelism: self.job.max_parallelism(to),
+            max_parallelism: self.key_groups_of(to),
         }
     }
 
@@ -286,7 +299,7 @@ impl OpenContext<'_> {
 
     /// Returns the number of key groups.
     pub fn max_parallelism(&self) -> u32 {
-        self.build.job.max_parallelism(self.build.job.vertex_of(self.operator))
+        self.build.key_groups_of(self.build.job.vertex_of(self.operator))
     }
 
     /// Returns the operator's name.

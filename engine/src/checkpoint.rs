@@ -50,6 +50,8 @@ pub mod snapshot;
 pub mod stopped;
 pub mod storage;
 pub mod stream;
+mod transfers;
+mod uploads;
 pub mod verification;
 pub mod visitor;
 mod write_batch;
@@ -68,10 +70,7 @@ pub use handover::{HandoverNotice, Rehearsal};
 pub use history::CheckpointHistory;
 pub(crate) use identity::{DRAINED, INPUT_IDS, TIME_TO_LIVE};
 pub use identity::{Identity, SPLITS};
-pub use incremental::{
-    FilesIndex, FilesOrigin, IncrementalSnapshot, LocalFiles, RestoredFiles, SharedFile,
-    UploadedFiles,
-};
+pub use incremental::{FilesIndex, FilesOrigin, IncrementalSnapshot, RestoredFiles, SharedFile};
 pub use keyed::{CheckpointedState, EncodedEntries, Entries, KeyedSection, Named, OpenBacking};
 pub use load::{
     CheckpointSelector, Loaded, latest, latest_with, load, load_by_key_group, load_index,
@@ -88,11 +87,14 @@ pub use protocol::{
     Action, Event, Outcome, Phase, Publication, RequestId, SavepointKind, SubtaskRef,
 };
 pub use restart::{Decision, ExponentialDelay, RestartPolicy, RestartStrategy};
-pub use restore::{RestoredJob, RestoredOperator};
+pub(crate) use restore::OperatorShare;
+pub use restore::{KeyPlacement, RestoredJob, RestoredOperator};
 pub use schema::stored_name;
 pub use settings::CheckpointSettings;
 pub use snapshot::{OperatorSnapshot, StateData, StateKind, StateSnapshot, TaskStateSnapshot};
 pub use stopped::Stopped;
 pub use storage::{CheckpointStorage, publish, publish_to, write_image};
+pub use transfers::transfer_all;
+pub use uploads::{LocalFiles, UploadedFiles};
 pub use visitor::StateVisitor;
 pub use writer::write_snapshot_to;

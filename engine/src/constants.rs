@@ -25,8 +25,9 @@ pub const DEFAULT_HOST: &str = "localhost";
 
 /// Default parallelism of an operator.
 pub const DEFAULT_PARALLELISM: u32 = 1;
-/// Default number of key groups, which is the highest parallelism that a keyed operator may ever have.
-pub const DEFAULT_MAX_PARALLELISM: u32 = 128;
+/// Number of key groups of a new job, which is the highest parallelism of its operators. Up to 200 subtasks, the fullest one
+/// has at most a fifth more than the mean.
+pub const DEFAULT_MAX_PARALLELISM: u32 = 1024;
 /// Highest number of key groups, and so of subtasks. Their numbers fit into a signed 16-bit integer.
 pub const MOST_KEY_GROUPS: u32 = 32_768;
 /// Maximum number of records that a source reads in one turn: some hundred microseconds of cheap work.
@@ -40,7 +41,7 @@ pub const DEFAULT_CHANNEL_CREDITS: u32 = 1000;
 pub const DEFAULT_LOW_WATER_MARK: u32 = 200;
 /// Credits in use at which a channel is throttled.
 pub const DEFAULT_HIGH_WATER_MARK: u32 = 800;
-/// Milliseconds that a full channel may take to drain.
+/// Milliseconds that the full channels of a consumer may take to drain.
 pub const DEFAULT_TARGET_DRAIN_MS: u32 = 1000;
 /// Maximum number of credits of a channel: about the records that fit into a core's cache.
 pub const DEFAULT_MAX_CHANNEL_CREDITS: u32 = 16 * 1024;
@@ -51,7 +52,7 @@ pub const DEFAULT_FLUSH_INTERVAL_MS: u64 = 10;
 
 /// Time from the trigger of one checkpoint to the next, for jobs with a folder of checkpoints.
 pub const DEFAULT_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
-/// Time after which an incomplete checkpoint is aborted.
+/// Time without progress after which an incomplete checkpoint is aborted.
 pub const DEFAULT_CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Number of complete checkpoints that are kept.
 pub const DEFAULT_RETAINED_CHECKPOINTS: u32 = 3;

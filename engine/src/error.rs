@@ -36,6 +36,10 @@ pub enum ErrorKind {
     Unread,
     /// The job was cancelled.
     Cancelled,
+    /// A restored key is no longer in the key group in which it was saved. This ends an attempt, and never a job.
+    #[doc(hidden)]
+    #[cfg_attr(feature = "schema", schemars(skip))]
+    KeysMoved,
 }
 
 /// The way in which a process of the job was lost.
@@ -137,6 +141,12 @@ impl Error {
             }
             _ => Error::external(message),
         }
+    }
+
+    /// Creates the error after which all keys of a checkpoint must be hashed again.
+    #[cold]
+    pub(crate) fn keys_moved() -> Self {
+        Error::new(ErrorKind::KeysMoved, "this program puts keys into other key groups")
     }
 
     /// Creates the error of a broken invariant of Tidegate.

@@ -101,7 +101,7 @@ pub struct Vertex {
     pub task: TaskId,
     /// Number of subtasks; in a builder `None` stands for the job's default.
     pub parallelism: Option<u32>,
-    /// Number of key groups, and so the highest possible parallelism.
+    /// Number of key groups, and so the highest possible parallelism. With `None`, a job keeps the number of its checkpoint.
     pub max_parallelism: Option<u32>,
 }
 

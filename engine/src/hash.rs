@@ -137,6 +137,16 @@ impl KeyShare {
     /// All keys, for the only subtask of an operator.
     pub const ALL: KeyShare = KeyShare { me: 0, parallelism: 1, max_parallelism: 1 };
 
+    /// Returns the key groups that the subtask owns. There are none if its number is beyond the parallelism.
+    pub fn groups(&self) -> std::ops::Range<u32> {
+        // `owner_of_group` rounds down, so its inverse must round up.
+        let first_of = |subtask: u32| {
+            let before = u64::from(subtask.min(self.parallelism)) * u64::from(self.max_parallelism);
+            before.div_ceil(self.parallelism.max(1).into()) as u32
+        };
+        first_of(self.me)..first_of(self.me.saturating_add(1))
+    }
+
     /// Returns `true` if the subtask owns this key group.
     pub fn owns_group(&self, group: u32) -> bool {
         owner_of_group(group, self.max_parallelism, self.parallelism) == self.me

@@ -379,6 +379,11 @@ impl Subtask {
         self.participant.take_barrier_seen()
     }
 
+    /// Returns `true` if a snapshot that takes several turns has advanced since the last call.
+    pub fn take_save_progress(&mut self) -> bool {
+        self.participant.take_save_progress()
+    }
+
     /// Returns `true` if a source or sink has waited for a checkpoint since the last call.
     pub fn take_checkpoint_request(&mut self) -> bool {
         self.participant.take_checkpoint_request()

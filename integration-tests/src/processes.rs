@@ -8,6 +8,7 @@
 use crate::PATIENCE;
 use std::ffi::OsStr;
 use std::io::Read;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread::{self, JoinHandle};
@@ -84,6 +85,25 @@ pub fn root() -> PathBuf {
 /// Panics where it isn't built, with what to run.
 pub fn example(name: &str) -> PathBuf {
     built(&format!("examples/{name}"))
+}
+
+/// Copies a program to `copy` with another build ID, so that it counts as another build.
+///
+/// # Panics
+///
+/// Panics if the program has none.
+pub fn rebuild(program: &Path, copy: &Path) {
+    // The type of the note and its owner, which the ID follows.
+    let note = b"\x03\0\0\0GNU\0";
+    std::fs::copy(program, copy).expect("there is room for a copy");
+
+    let file =
+        std::fs::File::options().read(true).write(true).open(copy).expect("it was just made");
+    let mut start = vec![0; 4096];
+    file.read_exact_at(&mut start, 0).expect("no program is that small");
+    let id = start.windows(note.len()).position(|bytes| bytes == note).expect("it has an ID")
+        + note.len();
+    file.write_all_at(&[!start[id]], id as u64).expect("it can be written");
 }
 
 /// The built `tidegate` command.

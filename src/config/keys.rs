@@ -42,7 +42,7 @@ const GENERAL: &[Key] = &[
         "pipeline.max-parallelism",
         text!(DEFAULT_MAX_PARALLELISM, ""),
         Kind::Number,
-        "Key groups, which are the highest parallelism that a keyed operator may ever have",
+        "Key groups, which limit the parallelism. Without it, a job that resumes keeps their number",
     ),
     key(
         "pipeline.operator-chaining.enabled",
@@ -84,7 +84,7 @@ const GENERAL: &[Key] = &[
         "execution.checkpointing.timeout",
         text!(DEFAULT_CHECKPOINT_TIMEOUT.as_secs(), " s"),
         Kind::Time,
-        "Time after which an incomplete checkpoint is aborted",
+        "Time without progress after which an incomplete checkpoint is aborted",
     ),
     key(
         "execution.checkpointing.min-pause",

@@ -25,7 +25,7 @@ pub struct EnvArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=MAX_KEY_GROUPS),
         show_default(DEFAULT_PARALLELISM))]
     pub parallelism: Option<u32>,
-    /// Key groups, which are the highest parallelism that a keyed operator may ever have
+    /// Key groups, which limit the parallelism. Without it, a job that resumes keeps their number
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=MAX_KEY_GROUPS),
         show_default(DEFAULT_MAX_PARALLELISM))]
     pub max_parallelism: Option<u32>,

@@ -65,7 +65,7 @@ fn progress_is_shown_only_with_a_command_line() {
 
 #[test]
 fn a_main_that_returns_the_error_prints_it_once_and_on_one_line() {
-    let env = StreamEnv::with_parallelism(200);
+    let env = StreamEnv::with_parallelism(2_000);
     let numbers = tidegate_connectors::Values::new(0..3);
     env.source("numbers", numbers)
         .key_by(|n| *n)
@@ -74,7 +74,7 @@ fn a_main_that_returns_the_error_prints_it_once_and_on_one_line() {
     let error = env.execute("sums").expect_err("too many subtasks");
     assert_eq!(
         format!("Error: {error:?}"),
-        "Error: the job 'sums' can't run: parallelism 200 is above its max_parallelism 128; \
+        "Error: the job 'sums' can't run: parallelism 2000 is above its max_parallelism 1024; \
          lower the one or raise the other"
     );
 }

@@ -9,23 +9,37 @@ mod reading;
 mod upload;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use object_store::limit::LimitStore;
 use object_store::path::Path as ObjectPath;
 use object_store::{Error as StoreError, ObjectStore, ObjectStoreExt};
 use publication::Publications;
 use std::future::{Future, ready};
 use std::path::Path;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::{Duration, Instant};
 use std::{fmt, iter, thread};
 use tidegate_engine::checkpoint::storage::{Make, Stored, has_content, join};
-use tidegate_engine::checkpoint::{CheckpointError, CheckpointStorage};
+use tidegate_engine::checkpoint::{CheckpointError, CheckpointStorage, progress};
+use tidegate_engine::sync::Mutex;
 use tidegate_engine::time::Timestamp;
 use tidegate_object_storage::{Hints, block_on, start_runtime, status};
 use tokio::runtime::Runtime;
+use tokio::time::timeout;
 use upload::Upload;
 
 /// The files of a checkpoint that a process reads at a time. A request waits for some 30 ms, and hardly uses a core.
 const MAX_CONCURRENT_REQUESTS: usize = 32;
+
+/// The large requests that a process sends at a time. Each has a timeout, and more of them would only share the bandwidth.
+const MAX_CONCURRENT_UPLOADS: usize = 8;
+
+/// The time in which one of those requests must end. Their 128 MiB take it at 0.5 MB/s.
+const MAX_TRANSFER_TIME: Duration = Duration::from_secs(240);
+
+/// The time between two reports that a transfer is under way.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A failpoint whose `return(text)` becomes an error of the store, as if a request failed or its answer was lost.
 macro_rules! may_fail {
@@ -56,6 +70,8 @@ struct Shared {
     store: Arc<dyn ObjectStore>,
     /// Sends large files to the same store, with more time for each request.
     uploads: Arc<dyn ObjectStore>,
+    /// The time at which a transfer has last succeeded.
+    last_transfer: Mutex<Instant>,
     publications: Publications,
     hints: Hints,
     /// Name of the store in messages, such as `s3://bucket`.
@@ -100,7 +116,8 @@ impl ObjectStorage {
 
         let shared = Shared {
             store,
-            uploads,
+            uploads: Arc::new(LimitStore::new(uploads, MAX_CONCURRENT_UPLOADS)),
+            last_transfer: Mutex::new(Instant::now()),
             publications: Publications::default(),
             hints,
             name,
@@ -145,6 +162,30 @@ impl ObjectStorage {
                 Err(StoreError::Generic { store: "thread", source: error.into() })
             })
             .map_err(|error| self.failed(action, path, &error))
+    }
+
+    /// Waits for a transfer that may take long, and reports progress meanwhile. Its client doesn't tell how far it is, so
+    /// the store counts as working for a while after any transfer has ended.
+    fn wait_for_transfer<T: Send>(
+        &self,
+        action: &'static str,
+        path: &str,
+        transfer: impl Future<Output = object_store::Result<T>> + Send,
+    ) -> Result<T, CheckpointError> {
+        let began = Instant::now();
+        let mut transfer = pin!(transfer);
+        loop {
+            let for_a_while =
+                async { timeout(PROGRESS_INTERVAL, &mut transfer).await.ok().transpose() };
+            if let Some(result) = self.wait(action, path, for_a_while)? {
+                *self.shared.last_transfer.lock() = Instant::now();
+                return Ok(result);
+            }
+
+            if began.max(*self.shared.last_transfer.lock()).elapsed() < MAX_TRANSFER_TIME {
+                progress::step_done();
+            }
+        }
     }
 
     fn failed(&self, action: &'static str, path: &str, error: &StoreError) -> CheckpointError {
@@ -285,13 +326,13 @@ impl CheckpointStorage for ObjectStorage {
             });
         }
 
-        self.wait("read", path, self.receive(&object, found))
+        self.wait_for_transfer("read", path, self.receive(&object, found))
     }
 
     fn read_range(&self, path: &str, offset: u64, length: u64) -> Result<Vec<u8>, CheckpointError> {
         let object = self.object(path)?;
         let range = offset..offset.saturating_add(length);
-        self.wait("read", path, self.get_range(&object, range))
+        self.wait_for_transfer("read", path, self.get_range(&object, range))
     }
 
     fn list(&self, folder: &str) -> Result<Vec<Stored>, CheckpointError> {

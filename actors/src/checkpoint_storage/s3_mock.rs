@@ -47,6 +47,27 @@ struct State {
     authorization: String,
     /// The date of all objects in lists, if a test has set one.
     date: Option<String>,
+    /// The bytes of all objects that were stored.
+    received: usize,
+    link: Option<Link>,
+}
+
+/// The way to the server, which all requests share.
+struct Link {
+    delay: Duration,
+    bytes_per_second: f64,
+    /// The time at which the earlier requests have passed.
+    free_at: Instant,
+}
+
+impl Link {
+    /// Returns the time that a request takes, with this many bytes in either direction.
+    fn pass(&mut self, bytes: usize) -> Duration {
+        let now = Instant::now();
+        let transfer = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second);
+        self.free_at = self.free_at.max(now) + transfer;
+        self.free_at - now + self.delay
+    }
 }
 
 /// A running server.
@@ -139,6 +160,16 @@ impl MockS3 {
         lock(&self.state).date = Some(date.to_owned());
     }
 
+    /// Delays each request, and limits the rate of all together.
+    pub fn set_link(&self, delay: Duration, bytes_per_second: f64) {
+        lock(&self.state).link = Some(Link { delay, bytes_per_second, free_at: Instant::now() });
+    }
+
+    /// Returns the bytes of all objects that clients have stored so far.
+    pub fn received_bytes(&self) -> usize {
+        lock(&self.state).received
+    }
+
     /// Returns an object.
     pub fn object(&self, path: &str) -> Option<Vec<u8>> {
         lock(&self.state).objects.get(path).cloned()
@@ -196,6 +227,10 @@ fn serve(mut connection: TcpStream, state: &Mutex<State>) -> std::io::Result<()>
         Some(Reaction::Empty) => execute(&request, &mut State::default(), false),
         _ => execute(&request, &mut lock(state), matches!(reaction, Some(Reaction::Overwrite))),
     };
+
+    let bytes = request.body.len() + response.body.len();
+    let transfer = lock(state).link.as_mut().map(|link| link.pass(bytes));
+    wait(transfer.unwrap_or_default());
 
     let status = response.status;
     let length = response.body.len();
@@ -271,7 +306,7 @@ fn decode(text: &str) -> String {
 }
 
 fn execute(request: &Request, state: &mut State, overwrites: bool) -> Response {
-    let State { objects, date, .. } = state;
+    let State { objects, date, received, .. } = state;
     let answer = |status, headers: String, body: Vec<u8>| Response { status, headers, body };
     let found = objects.get(&request.path);
     let must_be_new = request.headers.contains_key("if-none-match")
@@ -317,6 +352,7 @@ fn execute(request: &Request, state: &mut State, overwrites: bool) -> Response {
             answer(412, String::new(), b"<Error/>".to_vec())
         }
         "PUT" => {
+            *received += request.body.len();
             objects.insert(request.path.clone(), request.body.clone());
             answer(200, "ETag: \"same\"\r\n".to_owned(), Vec::new())
         }

@@ -1,6 +1,7 @@
 //! Settings of a job's recovery: the storage of its checkpoints, the state from which it starts, and its restart strategy.
 //! Also publishes, restores and deletes checkpoints.
 
+mod deletion;
 mod export;
 mod publication;
 mod recovery;
@@ -9,27 +10,23 @@ mod tests;
 
 pub(crate) use export::CheckpointExport;
 pub(crate) use publication::{Published, TakenOver};
-pub(crate) use recovery::{FirstAttempt, Readers, RestoreOptions, Restored, restore_job};
+pub(crate) use recovery::{FirstAttempt, Readers, Restored, restore_job};
 
 pub use crate::checkpoint_storage::CheckpointLocation;
 
 use crate::checkpoints::handover::HandoverBoard;
 use crate::checkpoints::ledger::{CheckpointLedger, LedgerProgress};
 use crate::monitoring::journal::JobStatus;
-use crate::system::failpoints::failpoint;
 use export::Holds;
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
-use tidegate_engine::checkpoint::retention::{
-    self, CheckpointRegistry, Retention, StorageRegistry,
-};
+use std::sync::atomic::AtomicBool;
+use tidegate_engine::checkpoint::retention::{CheckpointRegistry, Retention, StorageRegistry};
 use tidegate_engine::checkpoint::storage::checkpoints;
 use tidegate_engine::checkpoint::{
     self as checkpoint, BarrierKind, CheckpointError, CheckpointId, CheckpointStorage,
     RestartStrategy, stopped,
 };
-use tidegate_engine::clock::Clock;
 use tidegate_engine::error::Error;
 use tidegate_engine::sync::Mutex;
 use tidegate_engine::time::Timestamp;
@@ -103,10 +100,12 @@ pub struct Checkpointing {
     pub ledger: Option<Arc<dyn CheckpointLedger>>,
     ledger_progress: Arc<LedgerProgress>,
     registry: Arc<dyn CheckpointRegistry>,
-    /// Held while checkpoints are published or forgotten: no file may be given up while a new checkpoint that uses it is published.
-    registry_lock: Arc<Mutex<()>>,
+    /// The checkpoints that are being deleted. It is locked during a publication, which must not take over their files.
+    doomed: Arc<Mutex<Vec<CheckpointId>>>,
     /// Held during a deletion, so that the last one of a job waits for an earlier one.
     deletion_lock: Arc<Mutex<()>>,
+    /// `true` once an attempt has found that this program puts keys into other key groups than an earlier one.
+    have_keys_moved: Arc<AtomicBool>,
     /// `true` if the job takes no checkpoints.
     only_restores: bool,
     /// `true` if an earlier run of the job may have taken checkpoints, from which this one resumes.
@@ -125,7 +124,8 @@ impl Checkpointing {
     pub fn new(storage: Arc<dyn CheckpointStorage>) -> Self {
         Checkpointing {
             registry: Arc::new(StorageRegistry::new(storage.clone())),
-            registry_lock: Arc::default(),
+            doomed: Arc::default(),
+            have_keys_moved: Arc::default(),
             deletion_lock: Arc::default(),
             retention: Retention::default(),
             discard_after: DiscardAfter::default(),
@@ -227,67 +227,6 @@ impl Checkpointing {
             .map(|listed| listed.id)
             .collect();
         Ok((highest.next(), complete))
-    }
-
-    /// Deletes all checkpoints after the end of the job, if the settings say so for this status. Otherwise returns `false`.
-    pub(crate) fn discard(&self, status: JobStatus) -> bool {
-        if !self.takes_checkpoints() || !self.discard_after.applies_to(status) {
-            return false;
-        }
-
-        if let Err(error) = retention::discard_all(&*self.storage) {
-            tracing::warn!("could not delete the checkpoints of a job that has ended: {error}");
-        }
-        true
-    }
-
-    /// Deletes subsumed checkpoints whose grace period is over.
-    pub(crate) fn retire(&self, retain: u32, grace: Duration) {
-        let retention = Retention { grace, ..self.retention(retain) };
-        let now = Clock::System.now();
-
-        failpoint!("checkpointing::before_retire");
-        let _deleting = self.deletion_lock.lock();
-        let forgotten = {
-            let _lock = self.registry_lock.lock();
-            let held = self.holds.held();
-            retention::forget_subsumed(&*self.storage, &*self.registry, &retention, now, &held)
-        };
-
-        match forgotten.and_then(|forgotten| forgotten.delete(&*self.storage)) {
-            Ok(gone) if !gone.checkpoints.is_empty() => tracing::debug!(
-                checkpoints = gone.checkpoints.len(),
-                bytes = gone.bytes(),
-                "deleted subsumed checkpoints"
-            ),
-            Ok(_) => {}
-            Err(error) => tracing::warn!("could not delete subsumed checkpoints: {error}"),
-        }
-        failpoint!("checkpointing::after_retire");
-    }
-
-    /// Deletes files that belong to no checkpoint, such as those of crashed processes.
-    pub(crate) fn sweep(&self, retain: u32) {
-        let retention = self.retention(retain);
-        let now = Clock::System.now();
-
-        failpoint!("checkpointing::before_sweep");
-        match retention::delete_orphans(&*self.storage, &*self.registry, &retention, now, false) {
-            Ok(gone) if !gone.files.is_empty() => tracing::info!(
-                files = gone.files.len(),
-                bytes = gone.bytes(),
-                "deleted files that belong to no checkpoint"
-            ),
-            Ok(_) => {}
-            Err(error) => {
-                tracing::warn!("could not delete files that belong to no checkpoint: {error}")
-            }
-        }
-        failpoint!("checkpointing::after_sweep");
-    }
-
-    fn retention(&self, retain: u32) -> Retention {
-        Retention { retain: retain as usize, ..self.retention }
     }
 }
 

@@ -51,6 +51,8 @@ struct AttemptHistory {
     ownership: Option<Ownership>,
     /// `true` once a savepoint has stopped the job. Only its output is left to commit.
     has_stopped: bool,
+    /// The number of the first attempt that counts. One that has only found moved keys doesn't.
+    first_attempt: u32,
 }
 
 impl Attempts<'_> {
@@ -81,6 +83,7 @@ impl Attempts<'_> {
             logged: None,
             ownership: None,
             has_stopped: self.settings.has_stopped,
+            first_attempt: 1,
         };
 
         loop {
@@ -177,7 +180,10 @@ impl Attempts<'_> {
         let attempt = self.control.attempt();
         tracing::debug!(job, run, attempt, "attempt failed: {error}");
         history.has_stopped |= *stopped;
-        self.telemetry.journal.fail(error);
+        let is_failure = !self.must_hash_keys_again(error);
+        if is_failure {
+            self.telemetry.journal.fail(error);
+        }
 
         // Stuck threads of workers end with their processes. A pending publication runs in this one.
         if !stuck.is_empty()
@@ -187,9 +193,14 @@ impl Attempts<'_> {
             stuck.retain(|name| name == PUBLICATION);
         }
         // Stuck user code still holds its thread, and may still write: a new attempt would compete with it.
-        if !stuck.is_empty() || self.is_hopeless(error, *opened) {
+        if !stuck.is_empty() || self.is_hopeless(error, *opened, history) {
             tracing::debug!(job, run, attempt, "giving up: a restart can't help");
             return None;
+        }
+
+        if !is_failure {
+            history.first_attempt += 1;
+            return Some(Duration::ZERO);
         }
 
         match history.policy.on_failure(self.telemetry.clock.monotonic(), error) {
@@ -208,13 +219,26 @@ impl Attempts<'_> {
         }
     }
 
+    /// Returns `true` if an error only means that keys have left their key groups. The next load then looks for them in all.
+    fn must_hash_keys_again(&self, error: &Error) -> bool {
+        let checkpointing = self.settings.checkpointing.as_ref();
+        let is_news = error.kind() == ErrorKind::KeysMoved
+            && checkpointing.is_some_and(Checkpointing::note_moved_keys);
+        if is_news {
+            tracing::info!(
+                "{error} than the one that saved them, so each subtask reads the whole state"
+            );
+        }
+        is_news
+    }
+
     /// Returns `true` if the job would fail again after a restart.
-    fn is_hopeless(&self, error: &Error, opened: bool) -> bool {
+    fn is_hopeless(&self, error: &Error, opened: bool, history: &AttemptHistory) -> bool {
         match error.kind() {
             // A fenced process must not take the job back, and a closed standard output stays closed.
             ErrorKind::Fenced | ErrorKind::Unread => true,
             // Before any record was processed, the cause is an invalid option or state of another type.
-            ErrorKind::User => self.control.attempt() <= 1 && !opened,
+            ErrorKind::User => self.control.attempt() <= history.first_attempt && !opened,
             _ => false,
         }
     }

@@ -94,6 +94,7 @@ impl JobThread {
             let _ = arbiter.join();
         }
 
+        self.telemetry.state.end();
         self.clean_up_checkpoints(&outcome);
         drop(locked);
         outcome

@@ -44,9 +44,13 @@ impl SubtaskRanges {
 
     /// Returns the number of slots of a worker: one for each of its subtask numbers.
     pub fn slots_of(&self, worker: u32) -> u32 {
+        self.subtasks_of(worker).len() as u32
+    }
+
+    /// Returns the numbers of a worker's subtasks.
+    pub(crate) fn subtasks_of(&self, worker: u32) -> std::ops::Range<u32> {
         let end = |worker: usize| self.0.get(worker).copied().unwrap_or(0);
-        let start = (worker as usize).checked_sub(1).map_or(0, end);
-        end(worker as usize).saturating_sub(start)
+        (worker as usize).checked_sub(1).map_or(0, end)..end(worker as usize)
     }
 
     /// Returns the number of workers.

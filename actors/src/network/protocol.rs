@@ -14,7 +14,7 @@ use tidegate_engine::build::Begun;
 use tidegate_engine::channel::WireBarrier;
 use tidegate_engine::checkpoint::codec::{decode, encode_into};
 use tidegate_engine::checkpoint::lookup::{StateAnswer, StateQuery};
-use tidegate_engine::checkpoint::{HandoverNotice, Notice, Rehearsal};
+use tidegate_engine::checkpoint::{HandoverNotice, KeyPlacement, Notice, Rehearsal};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::graph::{JobGraph, TaskId};
 use tidegate_engine::metrics::MetricSample;
@@ -66,7 +66,7 @@ pub(crate) struct AttemptOrder {
     pub number: u32,
     /// The data addresses of all workers, by number.
     pub workers: Vec<SocketAddr>,
-    pub restored: Option<RestoredFrom>,
+    pub restored: Option<WorkerState>,
     pub begun: Begun,
     /// `true` if the subtasks report to a checkpoint coordinator.
     pub checkpoints: bool,
@@ -79,7 +79,7 @@ pub(crate) struct AttemptOrder {
 pub(crate) struct RegionOrder {
     pub number: u32,
     pub tasks: Vec<TaskId>,
-    pub restored: Option<RestoredFrom>,
+    pub restored: Option<WorkerState>,
     pub begun: Begun,
 }
 
@@ -91,21 +91,32 @@ impl AttemptOrder {
     }
 }
 
-/// The checkpoint from which an attempt resumes. Each worker reads it from the storage.
+/// The checkpoint from which an attempt resumes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RestoredFrom {
     /// The permanent location of the storage.
     pub storage: String,
     /// The checkpoint's folder in it.
     pub folder: String,
-    /// `true` if this job took the checkpoint, so later checkpoints may share its files.
+    /// `true` if it is in the job's own storage.
     pub is_own: bool,
+    /// `false` for a savepoint.
+    pub is_checkpoint: bool,
+    pub placement: KeyPlacement,
     /// `true` if non-restored state is allowed.
     pub allow_non_restored_state: bool,
     /// The time to which event time is set back.
     pub rewind: Option<Timestamp>,
     /// The checkpoint to suggest if this one is damaged.
     pub older: Option<String>,
+}
+
+/// The state with which the subtasks of one worker start.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct WorkerState {
+    pub from: RestoredFrom,
+    /// The part that the master has read for this worker, compressed. `None` if that is too large: the worker then reads it again.
+    pub share: Option<Vec<u8>>,
 }
 
 /// An [`Order`] that can be encoded: storages are given by their location.

@@ -8,14 +8,15 @@ mod worker_connection;
 use super::connection::{Frames, Greeting};
 use super::process::WorkerProcess;
 use super::settings::WorkerSettings;
+use crate::checkpoints::checkpointing::Restored;
 use crate::monitoring::ranges::SubtaskRanges;
 use crate::network::frame::{Link, RemoteSubtask};
 use crate::network::protocol::{
-    AttemptOrder, Hello, RegionOrder, RestoredFrom, ToWorker, encode_control,
+    AttemptOrder, Hello, RegionOrder, ToWorker, WorkerState, encode_control,
 };
 use crate::protocol::FailJob;
 use crate::subtask::addresses::Mailbox;
-use std::cell::{OnceCell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::hash::{BuildHasher, RandomState};
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -62,6 +63,8 @@ pub(crate) struct Workers {
     connected: RefCell<Vec<Option<ConnectedWorker>>>,
     /// The receivers of the latest attempt. Without them, the loss of a worker fails nothing.
     current: Rc<RefCell<Option<Receivers>>>,
+    /// The number of the latest rehearsal.
+    rehearsal: Cell<u32>,
 }
 
 /// A worker that has built the job.
@@ -77,7 +80,7 @@ struct ConnectedWorker {
 /// The number and the initial state of an attempt.
 pub(crate) struct AttemptPlan {
     pub number: u32,
-    pub restored: Option<RestoredFrom>,
+    pub restored: Option<Restored>,
     pub begun: Begun,
     /// `None` if the subtasks work for real.
     pub rehearsal: Option<Rehearsal>,
@@ -104,6 +107,7 @@ impl Workers {
             connected: RefCell::new((0..settings.count).map(|_| None).collect()),
             settings,
             current: Rc::default(),
+            rehearsal: Cell::new(u32::MAX),
         })
     }
 
@@ -132,6 +136,13 @@ impl Workers {
             Some(ConnectedWorker { link, data: hello.data, process, lost });
     }
 
+    /// Returns a number for the next rehearsal. Rehearsals don't count as attempts, and workers only need to tell them from all
+    /// others.
+    pub fn number_rehearsal(&self) -> u32 {
+        self.rehearsal.set(self.rehearsal.get() - 1);
+        self.rehearsal.get()
+    }
+
     /// Starts an attempt. Returns the addresses of its subtasks.
     pub fn begin(
         &self,
@@ -139,15 +150,16 @@ impl Workers {
         mut receivers: Receivers,
     ) -> Vec<(TaskId, Vec<Mailbox>)> {
         let connected = self.connected.borrow();
-        let order = AttemptOrder {
-            number: plan.number,
-            workers: connected.iter().flatten().map(|worker| worker.data).collect(),
-            restored: plan.restored,
-            begun: plan.begun,
-            checkpoints: receivers.coordinator.is_some(),
-            rehearsal: plan.rehearsal,
-        };
-        send_to_all(&connected, &ToWorker::StartAttempt(Box::new(order)), &receivers);
+        self.send_to_all(&connected, &plan, &receivers, |restored| {
+            ToWorker::StartAttempt(Box::new(AttemptOrder {
+                number: plan.number,
+                workers: connected.iter().flatten().map(|worker| worker.data).collect(),
+                restored,
+                begun: plan.begun.clone(),
+                checkpoints: receivers.coordinator.is_some(),
+                rehearsal: plan.rehearsal,
+            }))
+        });
 
         let tasks = self
             .job
@@ -172,13 +184,15 @@ impl Workers {
         };
 
         let number = plan.number;
-        let order = RegionOrder {
-            number,
-            tasks: tasks.to_vec(),
-            restored: plan.restored,
-            begun: plan.begun,
-        };
-        send_to_all(&connected, &ToWorker::RestartRegion(Box::new(order)), receivers);
+        self.send_to_all(&connected, &plan, receivers, |restored| {
+            let begun = plan.begun.clone();
+            ToWorker::RestartRegion(Box::new(RegionOrder {
+                number,
+                tasks: tasks.to_vec(),
+                restored,
+                begun,
+            }))
+        });
 
         let restarted = tasks
             .iter()
@@ -191,6 +205,27 @@ impl Workers {
 
         self.report_lost(&connected, receivers);
         restarted
+    }
+
+    /// Sends each worker an `order` with its share of the state. Fails the attempt if one can't be encoded.
+    fn send_to_all(
+        &self,
+        connected: &[Option<ConnectedWorker>],
+        plan: &AttemptPlan,
+        receivers: &Receivers,
+        order: impl Fn(Option<WorkerState>) -> ToWorker,
+    ) {
+        for (number, worker) in (0..).zip(connected) {
+            let Some(worker) = worker else {
+                continue;
+            };
+
+            let state_of = |restored| WorkerState::new(&self.job, restored, &self.ranges, number);
+            match encode_control(&order(plan.restored.as_ref().map(state_of))) {
+                Ok(frame) => worker.link.send(frame),
+                Err(error) => return receivers.supervisor.do_send(FailJob(error)),
+            }
+        }
     }
 
     /// Returns the addresses of the new subtasks of a task.
@@ -261,17 +296,5 @@ impl Workers {
                 sleep(PROCESS_POLL_INTERVAL).await;
             }
         }
-    }
-}
-
-/// Sends a message to all workers. Fails the attempt if the message can't be encoded.
-fn send_to_all(workers: &[Option<ConnectedWorker>], message: &ToWorker, receivers: &Receivers) {
-    match encode_control(message) {
-        Ok(frame) => {
-            for worker in workers.iter().flatten() {
-                worker.link.send(frame.clone());
-            }
-        }
-        Err(error) => receivers.supervisor.do_send(FailJob(error)),
     }
 }

@@ -147,6 +147,7 @@ impl Worker {
                 message => self.handle(message, &link, &mut peers).await?,
             }
         }
+        self.state.end();
         Ok(())
     }
 

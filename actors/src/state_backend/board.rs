@@ -32,6 +32,13 @@ impl StateBoard {
         }
         Ok(())
     }
+
+    /// Deletes the files that were kept for another attempt, because none follows.
+    pub(crate) fn end(&self) {
+        if let Some(coordinator) = self.coordinator() {
+            coordinator.release_copies();
+        }
+    }
 }
 
 impl fmt::Debug for StateBoard {

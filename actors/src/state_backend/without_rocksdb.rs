@@ -27,6 +27,10 @@ impl StateCoordinator {
         match *self {}
     }
 
+    pub(crate) fn release_copies(&self) {
+        match *self {}
+    }
+
     pub(crate) fn memory(&self) -> &StateMemory {
         match *self {}
     }

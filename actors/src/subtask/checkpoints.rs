@@ -30,7 +30,9 @@ impl SubtaskActor {
                 persisted: group.counter("persisted_bytes"),
             };
 
+            let timeout = job.settings.checkpoints.clone().unwrap_or_default().timeout;
             SubtaskCheckpointCoordinator::new(coordinator, me, self.shared.clock.clone(), figures)
+                .with_timeout(timeout)
         });
     }
 

@@ -2,7 +2,6 @@
 
 use super::SubtaskActor;
 use actix::prelude::*;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -27,7 +26,7 @@ impl SubtaskActor {
     pub(super) fn turn_extender(&self) -> Listener {
         let stats = self.stats.clone();
         let began = self.shared.began;
-        Rc::new(move || mark_turn(&stats, began.elapsed()))
+        Arc::new(move || mark_turn(&stats, began.elapsed()))
     }
 
     pub(super) fn end_turn(&self) {

@@ -1,18 +1,22 @@
 //! The checkpoints of one subtask: writes its snapshots, acknowledges them, and delays the end of the subtask until the
 //! last one is complete.
 
+use super::snapshot_progress::SnapshotProgress;
 use crate::checkpoint_storage::CheckpointLocation;
 use crate::protocol::{CheckpointEvent, TriggerCheckpoint};
 use crate::system::failpoints::failpoint;
 use actix::prelude::*;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidegate_engine::checkpoint::incremental::{delete_files, upload_files};
+use tidegate_engine::checkpoint::progress::Listening;
 use tidegate_engine::checkpoint::{
     self as checkpoint, BarrierKind, CheckpointId, CheckpointStorage, Event, Notice, Phase,
     PrefixStorage, SubtaskFile, SubtaskRef, TaskStateSnapshot, write_snapshot_to,
 };
 use tidegate_engine::clock::Clock;
+use tidegate_engine::constants::DEFAULT_CHECKPOINT_TIMEOUT;
 use tidegate_engine::error::Result;
 use tidegate_engine::metrics::{Counter, Histogram};
 use tidegate_engine::task::Subtask;
@@ -30,6 +34,7 @@ pub struct SubtaskCheckpointCoordinator {
     /// Snapshots without a trigger yet: barriers from other subtasks may arrive before it.
     early: Vec<TaskStateSnapshot>,
     figures: Figures,
+    progress: Arc<SnapshotProgress>,
     /// The time at which the subtask asked for a checkpoint, until one is complete.
     requested: Option<Instant>,
     drained: bool,
@@ -63,6 +68,11 @@ impl SubtaskCheckpointCoordinator {
         figures: Figures,
     ) -> Self {
         SubtaskCheckpointCoordinator {
+            progress: Arc::new(SnapshotProgress::new(
+                coordinator.clone(),
+                me,
+                DEFAULT_CHECKPOINT_TIMEOUT,
+            )),
             coordinator,
             me,
             clock,
@@ -76,11 +86,21 @@ impl SubtaskCheckpointCoordinator {
         }
     }
 
+    /// Sets the timeout of the job's checkpoints, within which the subtask must report its progress.
+    pub(super) fn with_timeout(mut self, timeout: Duration) -> Self {
+        self.progress = Arc::new(SnapshotProgress::new(self.coordinator.clone(), self.me, timeout));
+        self
+    }
+
     /// Registers a pending checkpoint. If its alignment times out, it is triggered again, which changes nothing.
     pub fn trigger(&mut self, order: TriggerCheckpoint) {
         failpoint!("snapshots::before_barrier");
         // The clock of the coordinator's machine may be ahead.
         let delay = (self.clock.now().0 - order.at.0).max(0);
+        if self.triggered.is_empty() {
+            self.progress.begin();
+        }
+
         let id = order.barrier.id;
         self.triggered.entry(id).or_insert(Triggered {
             order,
@@ -114,6 +134,10 @@ impl SubtaskCheckpointCoordinator {
     pub fn after_turn(&mut self, subtask: &mut Subtask, took: Duration) {
         if subtask.take_checkpoint_request() {
             self.request_checkpoint();
+        }
+
+        if subtask.take_save_progress() {
+            self.progress.advance();
         }
 
         if subtask.take_barrier_seen() {
@@ -154,8 +178,10 @@ impl SubtaskCheckpointCoordinator {
         let subtask = self.me;
         let coordinator = self.coordinator.clone();
         let barrier_at = triggered.barrier_at;
+        let progress = self.progress.clone();
         // The subtask processes records while its snapshot is written.
         tokio::task::spawn_blocking(move || {
+            let _listening = Listening::start(Some(Arc::new(move || progress.advance())));
             let id = snapshot.barrier.id;
             failpoint!("snapshots::before_write");
             let written = write(&target, &mut snapshot, barrier_at);
@@ -218,8 +244,10 @@ fn write(
     match write_snapshot_to(storage, &target.folder, snapshot) {
         Ok(file) => Ok((file, fresh.iter().map(|file| file.length).sum())),
         Err(error) => {
-            // No checkpoint will name these files, and orphans stay for a day.
-            delete_files(files, &fresh);
+            // Those of a checkpoint stay for the next one.
+            if snapshot.barrier.kind != BarrierKind::Checkpoint {
+                delete_files(files, &fresh);
+            }
             Err(error)
         }
     }

@@ -143,7 +143,7 @@ impl<In, Out> VertexHandle<In, Out> {
         self
     }
 
-    /// Sets the number of key groups. The vertex can never have more subtasks than that.
+    /// Sets the number of key groups. The vertex can't have more subtasks than that.
     ///
     /// ```
     /// use tidegate::{graph::Global, prelude::*};

@@ -485,7 +485,7 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
         self
     }
 
-    /// Sets the number of key groups of the last vertex. It can never have more subtasks than that.
+    /// Sets the number of key groups of the last vertex. It can't have more subtasks than that.
     ///
     /// ```
     /// use tidegate::prelude::*;

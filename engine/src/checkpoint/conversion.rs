@@ -1,11 +1,12 @@
 //! Converts saved entries to the types that a state has now. The state then loads them as if nothing had changed.
 
-use super::codec::{StateValue, decode_from, encode_into};
+use super::codec::{Key, StateValue, decode, decode_from, encode_into};
 use super::entry_type::{EntryType, Layout, RawEntry};
 use super::schema::{
     ByName, Convert, Input, LostFields, Matched, Mismatch, Shape, check_conversion,
 };
 use crate::error::Result;
+use crate::hash::key_hash;
 
 /// The Rust types of a state's entries, without type parameters.
 #[derive(Clone, Copy)]
@@ -13,7 +14,11 @@ pub struct EntryCodec {
     pub(super) layout: Layout,
     pub(super) key: TypeCodec,
     pub(super) value: TypeCodec,
+    /// Returns the hash of an encoded key; `None` if the state doesn't tell how.
+    pub(super) hash_key: Option<HashKey>,
 }
+
+pub(super) type HashKey = fn(&[u8]) -> Result<u64>;
 
 #[derive(Clone, Copy)]
 pub(super) struct TypeCodec {
@@ -36,7 +41,18 @@ impl TypeCodec {
 impl EntryCodec {
     /// Describes entries with these keys and values. Use `()` for what the layout lacks.
     pub fn of<K: StateValue, V: StateValue>(layout: Layout) -> Self {
-        EntryCodec { layout, key: TypeCodec::of::<K>(), value: TypeCodec::of::<V>() }
+        EntryCodec {
+            layout,
+            key: TypeCodec::of::<K>(),
+            value: TypeCodec::of::<V>(),
+            hash_key: None,
+        }
+    }
+
+    /// Describes entries that are distributed by their keys. Another program can then take their files as they are.
+    pub fn keyed<K: Key, V: StateValue>(layout: Layout) -> Self {
+        let hash_key: HashKey = |bytes| Ok(key_hash(&decode::<K>(bytes)?));
+        EntryCodec { hash_key: Some(hash_key), ..EntryCodec::of::<K, V>(layout) }
     }
 
     /// Returns the description that checkpoints store.

@@ -7,6 +7,7 @@ use super::handover::VisitTable;
 use super::incremental::{IncrementalSnapshot, RestoredFiles};
 use super::lookup::FoundEntries;
 use super::progress;
+use super::restore::SavedGroup;
 use super::snapshot::{KeyGroupSnapshot, StateData};
 use super::stream::{EntryStream, Streamed};
 use crate::checkpoint::backing_store::{BackingStore, MemoryReservation};
@@ -15,6 +16,7 @@ use crate::hash::{KeyShare, key_group, key_hash};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::borrow::Cow;
+use std::cell::Cell;
 
 /// A function that opens the backing store of a state. It returns the number of key groups, the store, and the state's
 /// memory reservation.
@@ -341,12 +343,14 @@ impl KeyedSection {
 pub struct Entries<'a> {
     left: &'a [u8],
     share: KeyShare,
+    /// The key group into which all keys should hash, and the flag that one which doesn't sets.
+    presumed: Option<(SavedGroup, &'a Cell<bool>)>,
 }
 
 impl<'a> Entries<'a> {
     /// Reads entries that were encoded one after the other, and keeps all of them.
     pub fn new(bytes: &'a [u8]) -> Self {
-        Entries { left: bytes, share: KeyShare::ALL }
+        Entries { left: bytes, share: KeyShare::ALL, presumed: None }
     }
 
     /// Keeps only the entries whose keys are in this share.
@@ -355,8 +359,23 @@ impl<'a> Entries<'a> {
         self
     }
 
+    /// Sets `has_moved` if a key doesn't hash into `group`.
+    pub(super) fn presumed_in(
+        mut self,
+        group: Option<SavedGroup>,
+        has_moved: &'a Cell<bool>,
+    ) -> Self {
+        self.presumed = group.map(|group| (group, has_moved));
+        self
+    }
+
     /// Returns `true` if the reader keeps the entry of a key with this hash.
     pub fn owns(&self, hash: u64) -> bool {
+        if let Some((group, has_moved)) = self.presumed
+            && !group.has(hash)
+        {
+            has_moved.set(true);
+        }
         self.share.owns(hash)
     }
 
@@ -406,7 +425,7 @@ impl<'a> Entries<'a> {
         };
 
         self.left = rest;
-        Ok(Some((header, Entries::new(section).owned_by(self.share))))
+        Ok(Some((header, Entries { left: section, ..*self })))
     }
 }
 

@@ -12,9 +12,14 @@ use super::storage::{
     CheckpointStorage, METADATA, checkpoint_folder, checkpoints, join, read_metadata,
 };
 use super::stream;
+use super::transfers::transfer_all;
 use std::fmt;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+
+/// The size up to which a subtask's file is read with one request, keyed state included: its parts would take several.
+const SMALL_FILE_BYTES: u64 = 64 << 10;
+/// The most bytes of all small files together.
+const MAX_SMALL_FILES_BYTES: u64 = 8 << 20;
 
 /// Selects a checkpoint of a storage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,24 +64,24 @@ pub fn load(
     storage: &dyn CheckpointStorage,
     which: CheckpointSelector<'_>,
 ) -> Result<Loaded, CheckpointError> {
-    load_with(storage, which, read_snapshot)
+    load_with(storage, which, read_snapshot, 0)
 }
 
-/// Verifies every byte of the subtasks' files like [`load`], but leaves all keyed state in the storage.
+/// Verifies every byte of the subtasks' files like [`load`], but leaves keyed state in the storage unless it is small.
 pub fn load_verified(
     storage: &dyn CheckpointStorage,
     which: CheckpointSelector<'_>,
 ) -> Result<Loaded, CheckpointError> {
-    load_with(storage, which, stream::read_large)
+    load_with(storage, which, stream::read_large, MAX_SMALL_FILES_BYTES)
 }
 
-/// Reads a checkpoint without its keyed state, and verifies the other parts of its files. Subtasks read and verify the key
-/// groups that they own when they open, which is before any record flows.
+/// Reads a checkpoint without its keyed state, unless that is small, and verifies the other parts of its files. Subtasks read
+/// and verify the key groups that they own when they open, which is before any record flows.
 pub fn load_by_key_group(
     storage: &dyn CheckpointStorage,
     which: CheckpointSelector<'_>,
 ) -> Result<Loaded, CheckpointError> {
-    load_with(storage, which, stream::read_without_keys)
+    load_with(storage, which, stream::read_without_keys, MAX_SMALL_FILES_BYTES)
 }
 
 /// Reads a checkpoint like [`load_by_key_group`], but reads nothing only to verify it.
@@ -84,26 +89,30 @@ pub fn load_index(
     storage: &dyn CheckpointStorage,
     which: CheckpointSelector<'_>,
 ) -> Result<Loaded, CheckpointError> {
-    load_with(storage, which, stream::read_index)
+    load_with(storage, which, stream::read_index, 0)
 }
 
 type ReadSnapshot =
     fn(&dyn CheckpointStorage, &str, &SubtaskFile) -> Result<TaskStateSnapshot, CheckpointError>;
 
+/// Reads small files whole, up to `small_bytes` in all, and the others with `read`.
 fn load_with(
     storage: &dyn CheckpointStorage,
     which: CheckpointSelector<'_>,
     read: ReadSnapshot,
+    small_bytes: u64,
 ) -> Result<Loaded, CheckpointError> {
     let folder = which.folder();
     let metadata = read_metadata(storage, &folder)?;
 
-    let images = read_each(storage, &metadata.subtasks, |subtask| {
+    let small = SMALL_FILE_BYTES.min(small_bytes / metadata.subtasks.len().max(1) as u64);
+    let images = transfer_all(storage, &metadata.subtasks, usize::MAX, |subtask| {
+        let read = if subtask.file.length <= small { read_snapshot } else { read };
         let mut image = read(storage, &folder, subtask)?;
         if let Some(base) = &metadata.base {
             base.complete(storage, subtask, &mut image)?;
         }
-        Ok(image)
+        Ok::<_, CheckpointError>(image)
     })?;
 
     let mut operators = Vec::new();
@@ -125,25 +134,6 @@ fn load_with(
     job.base = metadata.base.as_ref().map(|base| base.id);
     job.parameters.clone_from(&metadata.parameters);
     Ok(Loaded { metadata, job, folder, other_storage: None })
-}
-
-/// Reads the files of all subtasks, several at a time if the storage wants that. After an error, it begins no further ones.
-fn read_each(
-    storage: &dyn CheckpointStorage,
-    subtasks: &[SubtaskFile],
-    read: impl Fn(&SubtaskFile) -> Result<TaskStateSnapshot, CheckpointError> + Sync,
-) -> Result<Vec<TaskStateSnapshot>, CheckpointError> {
-    let results: Vec<OnceLock<_>> = subtasks.iter().map(|_| OnceLock::new()).collect();
-    let has_failed = AtomicBool::new(false);
-    storage.run_requests(subtasks.len(), &|number| {
-        if !has_failed.load(Relaxed) {
-            let result = results[number].get_or_init(|| read(&subtasks[number]));
-            has_failed.fetch_or(result.is_err(), Relaxed);
-        }
-    });
-
-    // A file has no result only if another one has an error.
-    results.into_iter().filter_map(OnceLock::into_inner).collect()
 }
 
 /// The checkpoint or savepoint that a job resumes from.

@@ -1,20 +1,20 @@
 //! Loads keyed state from a checkpoint into the subtask that owns it now.
 //!
-//! The key group of a key follows from its `Hash`. That may change with the type, with Rust or with
-//! a library. So a subtask reads the entries of all key groups, hashes their keys again and keeps
-//! its own. Only the program that saved them can rely on the old key groups. It reads just its own
-//! groups, and takes the files of a backing store as they are.
+//! A subtask reads the key groups in which its keys were saved, and takes the files of a backing store as they are. After
+//! another program, it checks that each key still hashes into its group. If one doesn't, the next attempt reads the entries
+//! of all key groups and keeps its own: see [`KeyPlacement`].
 
-use super::conversion::Conversion;
+use super::conversion::{Conversion, HashKey};
 use super::handover::{Rehearsal, earlier};
 use super::incremental::RestoredFiles;
 use super::keyed::{CheckpointedState, Entries, KeyedSection};
 use super::progress;
-use super::restore::{PresentState, RestoredGroup, RestoredOperator};
+use super::restore::{KeyPlacement, PresentState, RestoredGroup, RestoredOperator};
 use super::schema::is_compatible;
 use super::snapshot::{StateData, StateKind};
 use super::stream::ENTRIES;
 use crate::error::{Error, Result};
+use std::cell::Cell;
 use std::iter::successors;
 
 /// Loads the subtask's share of the keyed state `name`.
@@ -51,9 +51,8 @@ pub(super) fn load(
     if !adopt_preloaded(from, name, state)? {
         // Some subtasks may have spilled and others not. Files go first, because an import replaces all entries.
         match from.files(name) {
-            Some(files) if from.is_same_program() && !converts => state.load_files(&files)?,
-            // Another program may hash keys into other key groups, so all entries must be read one by one.
-            Some(files) => load_entries(from, name, state, &files, conversion)?,
+            Some(files) if converts => load_entries(from, name, state, &files, conversion)?,
+            Some(files) => load_files(from, name, state, &files)?,
             None => {}
         }
 
@@ -141,7 +140,10 @@ fn load_group(state: &mut (impl CheckpointedState + ?Sized), entries: &mut Entri
 /// Estimates the entries of these key groups that the subtask owns.
 fn expected_entries(from: &RestoredOperator<'_>, groups: &[RestoredGroup<'_>]) -> usize {
     let entries = groups.iter().map(RestoredGroup::entries).fold(0, u64::saturating_add);
-    let readers = if from.is_same_program() { 1 } else { from.share().parallelism.max(1) };
+    let readers = match from.placement() {
+        KeyPlacement::Known | KeyPlacement::Presumed => 1,
+        KeyPlacement::Unknown => from.share().parallelism.max(1),
+    };
     (entries / u64::from(readers)) as usize
 }
 
@@ -170,19 +172,62 @@ fn each_group<'a>(
     conversion: Option<&Conversion>,
     visit: &mut dyn FnMut(&mut Entries<'_>) -> Result,
 ) -> Result {
-    from.read_groups(groups, &mut |bytes| {
-        visit_entries(from, bytes, conversion, visit).map_err(|error| from.in_state(name, error))
+    from.read_groups(groups, &mut |group, bytes| {
+        visit_entries(from, group, bytes, conversion, visit)
+            .map_err(|error| from.in_state(name, error))
     })
 }
 
 fn visit_entries(
     from: &RestoredOperator<'_>,
+    group: u32,
     bytes: &[u8],
     conversion: Option<&Conversion>,
     visit: &mut dyn FnMut(&mut Entries<'_>) -> Result,
 ) -> Result {
     let converted = conversion.map(|conversion| conversion.apply(bytes)).transpose()?;
-    visit(&mut Entries::new(converted.as_deref().unwrap_or(bytes)).owned_by(from.share()))
+    let entries = Entries::new(converted.as_deref().unwrap_or(bytes)).owned_by(from.share());
+
+    let has_moved = Cell::new(false);
+    visit(&mut entries.presumed_in(from.presumed_group(group), &has_moved))?;
+    if has_moved.get() { Err(Error::keys_moved()) } else { Ok(()) }
+}
+
+/// Takes files as they are, if the keys in them begin with the key groups that they have now. Otherwise loads their entries.
+fn load_files(
+    from: &RestoredOperator<'_>,
+    name: &str,
+    state: &mut (impl CheckpointedState + ?Sized),
+    files: &RestoredFiles<'_>,
+) -> Result {
+    let has_same_groups = files.key_groups == from.share().max_parallelism;
+    let hash_key = state.entry_codec().and_then(|codec| codec.hash_key);
+
+    match (from.placement(), hash_key) {
+        (KeyPlacement::Known, _) if has_same_groups => state.load_files(files),
+        (KeyPlacement::Presumed, Some(hash_key)) if has_same_groups => {
+            // In this order, the check finds the files on the disk.
+            state.load_files(files)?;
+            check_keys(from, state, files, hash_key).map_err(|error| from.in_state(name, error))
+        }
+        _ => load_entries(from, name, state, files, None),
+    }
+}
+
+/// Fails if a key in the files doesn't hash into the key group that it begins with.
+fn check_keys(
+    from: &RestoredOperator<'_>,
+    state: &mut (impl CheckpointedState + ?Sized),
+    files: &RestoredFiles<'_>,
+    hash_key: HashKey,
+) -> Result {
+    for image in &files.images {
+        let mut keys = state.read_files(files, image)?;
+        while !keys.next_keys(&mut |group, key| from.check_key(group, hash_key(key)?))? {
+            progress::step_done();
+        }
+    }
+    Ok(())
 }
 
 /// Loads the entries of stored files in bounded steps.
@@ -197,7 +242,7 @@ fn load_entries(
         let mut entries = state.read_files(files, image)?;
         let mut ended = false;
         while !ended {
-            let mut section = KeyedSection::new(from.share().max_parallelism);
+            let mut section = KeyedSection::new(files.key_groups);
             ended = entries.next(&mut section, ENTRIES)?;
             progress::step_done();
 
@@ -213,7 +258,7 @@ fn load_entries(
                 };
                 bytes
                     .and_then(|bytes| {
-                        visit_entries(from, &bytes, conversion, &mut |entries| {
+                        visit_entries(from, group.group, &bytes, conversion, &mut |entries| {
                             load_group(state, entries)
                         })
                     })

@@ -60,6 +60,7 @@ struct Shared {
     /// The newest checkpoint whose barrier has had to wait for the source.
     deferred: Cell<CheckpointId>,
     barrier_passed: Cell<bool>,
+    has_saved_more: Cell<bool>,
     needs_checkpoint: Cell<bool>,
     is_draining: Cell<bool>,
     handover: Handover,
@@ -204,6 +205,16 @@ impl Participant {
     pub fn begin(&self, barrier: Barrier) -> bool {
         self.0.barrier_passed.set(true);
         self.update(barrier, |pending| pending.saving += 1).is_some()
+    }
+
+    /// Registers that a stage has saved more of its state, and needs further turns.
+    pub(crate) fn saved_more(&self) {
+        self.0.has_saved_more.set(true);
+    }
+
+    /// Returns `true` if a stage has saved more of its state since the last call.
+    pub(crate) fn take_save_progress(&self) -> bool {
+        self.0.has_saved_more.take()
     }
 
     /// Registers that a stage has saved everything. `image` is `None` if the stage has no state.

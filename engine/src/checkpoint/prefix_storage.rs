@@ -88,6 +88,10 @@ impl CheckpointStorage for PrefixStorage {
         self.storage.delete(&self.full_path(path))
     }
 
+    fn run_requests(&self, count: usize, work: &(dyn Fn(usize) + Sync)) {
+        self.storage.run_requests(count, work);
+    }
+
     fn fresh_name(&self) -> String {
         self.storage.fresh_name()
     }

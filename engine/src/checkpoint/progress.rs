@@ -1,13 +1,13 @@
-//! Reports that a load or a spill advances. Either may take any time within one turn, and must not be taken for an endless
-//! loop of user code.
+//! Reports that a load, a spill or an upload advances. Each may take any time, and must not be taken for an endless loop of
+//! user code, or for a checkpoint that hangs.
 //!
 //! The loops that move entries lie deep inside tables and stores, so they find the listener through their thread.
 
 use std::cell::{Cell, RefCell};
-use std::rc::Rc;
+use std::sync::Arc;
 
 /// Is called after some progress.
-pub type Listener = Rc<dyn Fn()>;
+pub type Listener = Arc<dyn Fn() + Send + Sync>;
 
 /// Entries between two calls of the listener, which reads a clock.
 const ENTRIES_PER_CALL: u32 = 16;
@@ -18,9 +18,10 @@ thread_local! {
 }
 
 /// Passes this thread's progress to a listener until it is dropped. At other times, an endless loop may move entries too.
-pub(crate) struct Listening(Option<Listener>);
+pub struct Listening(Option<Listener>);
 
 impl Listening {
+    /// Replaces the listener of this thread.
     pub fn start(listener: Option<Listener>) -> Self {
         Listening(LISTENER.replace(listener))
     }
@@ -30,6 +31,11 @@ impl Drop for Listening {
     fn drop(&mut self) {
         LISTENER.set(self.0.take());
     }
+}
+
+/// Returns the listener of this thread, for other threads that work for it.
+pub(super) fn listener() -> Option<Listener> {
+    LISTENER.with_borrow(Clone::clone)
 }
 
 /// Reports that one entry was read or written.

@@ -99,6 +99,11 @@ pub enum Event<F> {
         /// The cost of the checkpoint for the subtask's stream.
         timing: Timing,
     },
+    /// A subtask is still saving or uploading, and advances. The timeout of the checkpoints that wait for it begins again.
+    SnapshotAdvanced {
+        /// The subtask.
+        subtask: SubtaskRef,
+    },
     /// A subtask could not take or write its snapshot.
     SnapshotDeclined {
         /// The checkpoint.

@@ -3,10 +3,15 @@
 mod changes;
 mod group;
 mod meaning;
+mod placement;
+mod share;
 mod size;
 mod types;
 
 pub(crate) use group::RestoredGroup;
+pub use placement::KeyPlacement;
+pub(super) use placement::SavedGroup;
+pub(crate) use share::OperatorShare;
 pub(super) use types::PresentState;
 
 use super::barrier::CheckpointId;
@@ -20,21 +25,24 @@ use super::snapshot::{IN_FLIGHT, OperatorSnapshot, StateData, StateKind, StateSn
 use crate::error::{Error, ErrorKind, Result};
 use crate::hash::KeyShare;
 use crate::time::Timestamp;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
 
 /// A checkpoint or savepoint that a job resumes from.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub struct RestoredJob {
     /// The number of the checkpoint.
     pub id: CheckpointId,
     /// The snapshots of each operator by its stable id, in the order of the old subtasks.
     operators: HashMap<String, Vec<OperatorSnapshot>>,
+    /// The estimated bytes of each operator's keyed state in memory.
+    memory: HashMap<String, u64>,
     /// `true` if the checkpoint may hold state that no operator asks for.
     allows_non_restored: bool,
     /// The storage of incremental snapshots and large files.
+    #[serde(skip)]
     origin: Option<FilesOrigin>,
-    /// `true` if exactly this program took the checkpoint.
-    same_program: bool,
+    placement: KeyPlacement,
     /// `true` if the job resumes from this checkpoint because it has lost its region.
     is_failover: bool,
     /// The checkpoint from which some tables come, if this one has only their changes.
@@ -61,14 +69,8 @@ impl RestoredJob {
         for (_, image) in all {
             operators.entry(image.uid.clone()).or_default().push(image);
         }
-        RestoredJob { id, operators, ..RestoredJob::default() }
-    }
-
-    /// Sets if exactly this program took the checkpoint. Keys are then still in their old key
-    /// groups. By default all keys are hashed again.
-    pub fn of_same_program(mut self, same: bool) -> Self {
-        self.same_program = same;
-        self
+        let memory = operators.iter().map(|(uid, images)| (uid.clone(), size::estimate(images)));
+        RestoredJob { id, memory: memory.collect(), operators, ..RestoredJob::default() }
     }
 
     /// Sets if the job resumes from this checkpoint because it has lost its region.
@@ -176,22 +178,11 @@ impl RestoredJob {
             return Ok(None);
         };
 
-        for image in images {
-            let keyed = image.states.iter().any(|state| state.kind == StateKind::Keyed);
-            if keyed && image.max_parallelism != max_parallelism {
-                return Err(Error::user(format_args!(
-                    "its state was saved with max_parallelism {} and the job has {max_parallelism}; \
-                     the number of key groups can't change, set it to what it was",
-                    image.max_parallelism
-                )));
-            }
-        }
-
         Ok(Some(RestoredOperator {
             uid: uid.to_owned(),
             images,
             share: KeyShare { me, parallelism, max_parallelism },
-            same_program: self.same_program,
+            placement: self.placement,
             requested: Vec::new(),
             allows_non_restored: self.allows_non_restored,
             origin: self.origin.as_ref(),
@@ -218,7 +209,7 @@ pub struct RestoredOperator<'a> {
     uid: String,
     images: &'a [OperatorSnapshot],
     share: KeyShare,
-    same_program: bool,
+    placement: KeyPlacement,
     /// The names of the states that the operator has asked for.
     requested: Vec<String>,
     allows_non_restored: bool,
@@ -244,16 +235,6 @@ impl<'a> RestoredOperator<'a> {
         self.share
     }
 
-    /// Returns `true` if keys are still in the key groups in which they were saved.
-    pub(super) fn is_same_program(&self) -> bool {
-        self.same_program
-    }
-
-    /// Returns `true` if keys that the subtask owns now may have been saved in this key group.
-    fn may_have_keys_in(&self, group: u32) -> bool {
-        !self.same_program || self.share.owns_group(group)
-    }
-
     /// Returns the key groups of a keyed state that may hold keys of this subtask.
     pub(crate) fn groups(
         &mut self,
@@ -262,17 +243,17 @@ impl<'a> RestoredOperator<'a> {
     ) -> Result<Vec<RestoredGroup<'a>>> {
         self.requested.push(name.to_owned());
 
+        let wanted = self.groups_to_read();
         let mut groups = Vec::new();
         for state in self.states(name) {
             self.check_types(state, StateKind::Keyed, types)?;
             match &state.data {
                 StateData::Groups(all) => {
-                    let mine = all.iter().filter(|saved| self.may_have_keys_in(saved.group));
+                    let mine = all.iter().filter(|saved| wanted.contains(&saved.group));
                     groups.extend(mine.map(RestoredGroup::Here));
                 }
                 StateData::Stored(stored) => {
-                    let mine =
-                        stored.groups().filter(|saved| self.may_have_keys_in(saved.index.group));
+                    let mine = stored.groups().filter(|saved| wanted.contains(&saved.index.group));
                     groups.extend(mine.map(RestoredGroup::Stored));
                 }
                 // `files` returns them.
@@ -290,12 +271,7 @@ impl<'a> RestoredOperator<'a> {
 
     /// Returns the files of a keyed state that may hold entries of this subtask.
     pub(super) fn files(&self, name: &str) -> Option<RestoredFiles<'a>> {
-        // A subtask owns contiguous key groups, so the first and the last one describe its share.
-        let mut mine =
-            (0..self.share.max_parallelism).filter(|group| self.may_have_keys_in(*group));
-        let first = mine.next().unwrap_or_default();
-        let groups = first..mine.next_back().unwrap_or(first) + 1;
-
+        let groups = self.groups_to_read();
         let images: Vec<_> = self
             .states(name)
             .into_iter()
@@ -303,11 +279,16 @@ impl<'a> RestoredOperator<'a> {
                 StateData::Files(files) => Some(files),
                 _ => None,
             })
-            .filter(|image| {
-                image.index.groups.is_some_and(|(from, to)| from < groups.end && to >= groups.start)
-            })
+            .filter(|image| image.index.has_any(&groups))
             .collect();
-        (!images.is_empty()).then_some(RestoredFiles { images, groups, origin: self.origin })
+
+        let key_groups = self.saved_key_groups();
+        (!images.is_empty()).then_some(RestoredFiles {
+            images,
+            groups,
+            key_groups,
+            origin: self.origin,
+        })
     }
 
     /// Returns this subtask's elements of a state without keys.
@@ -365,7 +346,7 @@ impl<'a> RestoredOperator<'a> {
 
     /// Warns of fields that would be misread if their type has changed since the checkpoint.
     fn warn_of_unknown_fields(&self, name: &str, types: (&str, &str)) {
-        if self.same_program {
+        if self.placement == KeyPlacement::Known {
             return;
         }
 

@@ -11,9 +11,14 @@
 //! * A held checkpoint stays, such as one that another region is copying.
 //! * A shared file is deleted when no remaining checkpoint names it. A checkpoint that names a
 //!   deleted file can't become complete.
-//! * An aborted checkpoint counts as incomplete, even if its metadata arrive later.
+//! * An aborted checkpoint counts as incomplete, even if its metadata arrive later. Its shared files are *spare*: later
+//!   checkpoints may name them, until one is complete.
 //! * A file that no metadata names is an orphan. It is deleted when it is older than any pending
 //!   checkpoint can be.
+
+mod registry;
+
+pub use registry::{CheckpointRegistry, Recorded, StorageRegistry};
 
 use super::barrier::{BarrierKind, CheckpointId};
 use super::base::BaseCheckpoint;
@@ -22,111 +27,11 @@ use super::metadata::{CheckpointMetadata, SubtaskFile};
 use super::stopped;
 use super::storage::{
     ABORTED, CLAIMS, CheckpointStorage, METADATA, SHARED, Stored, abort, checkpoints, join,
-    parse_folder, publish_to, read_metadata,
+    parse_folder, uploaded_for,
 };
-use crate::sync::Mutex;
 use crate::time::Timestamp;
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeSet;
 use std::time::Duration;
-
-/// A complete checkpoint in the registry.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Recorded {
-    /// The number of the checkpoint.
-    pub id: CheckpointId,
-    /// The purpose of the checkpoint.
-    pub kind: BarrierKind,
-    /// Its folder in the storage.
-    pub folder: String,
-    /// The time at which the metadata was published.
-    pub completed: Timestamp,
-    /// All files that the checkpoint needs, shared ones too. Paths are relative to the job's
-    /// folder.
-    pub files: BTreeSet<String>,
-}
-
-impl Recorded {
-    /// Creates the record of the checkpoint in `folder`.
-    pub fn of(folder: &str, metadata: &CheckpointMetadata, completed: Timestamp) -> Self {
-        let subtask_files =
-            metadata.subtasks.iter().map(|subtask| join(folder, &subtask.file.path));
-        let shared = metadata.shared.iter().map(|file| metadata.shared_path(folder, file));
-        let mut files: BTreeSet<String> = subtask_files.chain(shared).collect();
-        files.extend(metadata.base.iter().flat_map(BaseCheckpoint::paths));
-        // Otherwise the metadata itself would be deleted as an orphan.
-        files.insert(join(folder, METADATA));
-
-        Recorded {
-            id: metadata.id,
-            kind: metadata.kind,
-            folder: folder.to_owned(),
-            completed,
-            files,
-        }
-    }
-}
-
-/// Records the complete checkpoints of a job. A checkpoint exists once it is recorded. On one
-/// machine the storage is the registry; a cluster uses its Raft log.
-pub trait CheckpointRegistry: Send + Sync {
-    /// Records a complete checkpoint durably. Its files must have been written.
-    fn record(&self, folder: &str, metadata: &CheckpointMetadata) -> Result<(), CheckpointError>;
-
-    /// Returns all recorded checkpoints, oldest first. Savepoints may be left out: they share no files.
-    fn recorded(&self) -> Result<Vec<Recorded>, CheckpointError>;
-
-    /// Removes a checkpoint from the registry durably. Its files may be deleted afterwards.
-    fn forget(&self, checkpoint: &Recorded) -> Result<(), CheckpointError>;
-}
-
-/// Uses the storage as registry: a checkpoint with metadata is recorded. Metadata never changes, so
-/// each file is read once.
-pub struct StorageRegistry {
-    storage: Arc<dyn CheckpointStorage>,
-    known: Mutex<BTreeMap<String, Recorded>>,
-}
-
-impl StorageRegistry {
-    /// Creates the registry of the job whose folder `storage` is.
-    pub fn new(storage: Arc<dyn CheckpointStorage>) -> Self {
-        StorageRegistry { storage, known: Mutex::default() }
-    }
-}
-
-impl CheckpointRegistry for StorageRegistry {
-    fn record(&self, folder: &str, metadata: &CheckpointMetadata) -> Result<(), CheckpointError> {
-        publish_to(&*self.storage, folder, metadata)
-    }
-
-    fn recorded(&self) -> Result<Vec<Recorded>, CheckpointError> {
-        let mut known = self.known.lock();
-        let mut all = Vec::new();
-        for listed in checkpoints(&*self.storage)? {
-            // A savepoint belongs to its user. If it is damaged or too new, that must not disturb the job.
-            if !listed.complete || listed.kind != BarrierKind::Checkpoint {
-                continue;
-            }
-
-            let recorded = match known.remove(&listed.folder) {
-                Some(recorded) => recorded,
-                None => {
-                    let metadata = read_metadata(&*self.storage, &listed.folder)?;
-                    Recorded::of(&listed.folder, &metadata, listed.modified)
-                }
-            };
-            all.push(recorded);
-        }
-
-        // Checkpoints that were deleted meanwhile are not listed, so they leave the map here.
-        *known = all.iter().map(|recorded| (recorded.folder.clone(), recorded.clone())).collect();
-        Ok(all)
-    }
-
-    fn forget(&self, checkpoint: &Recorded) -> Result<(), CheckpointError> {
-        self.storage.delete(&join(&checkpoint.folder, METADATA))
-    }
-}
 
 /// Limits for the deletion of checkpoints and files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -200,6 +105,30 @@ pub fn lost_files(
     Ok(named.into_iter().filter(|path| !held.contains(path.as_str())).collect())
 }
 
+/// Returns the files that a new checkpoint names and that are gone or about to go. Unlike [`lost_files`], it accepts spare files.
+pub fn missing_files(
+    storage: &dyn CheckpointStorage,
+    registry: &dyn CheckpointRegistry,
+    metadata: &CheckpointMetadata,
+) -> Result<Vec<String>, CheckpointError> {
+    let mut lost = lost_files(registry, metadata)?;
+    if lost.is_empty() {
+        return Ok(lost);
+    }
+
+    let newest = newest_of(&registry.recorded()?);
+    let stored = storage.list(SHARED)?.into_iter().map(|file| file.path);
+    let spare: BTreeSet<String> = stored.filter(|path| uploaded_for(path) > Some(newest)).collect();
+    lost.retain(|path| !spare.contains(path));
+    Ok(lost)
+}
+
+/// Returns the number of the newest checkpoint; 0 if there is none.
+fn newest_of(recorded: &[Recorded]) -> CheckpointId {
+    let ours = recorded.iter().filter(|checkpoint| checkpoint.kind == BarrierKind::Checkpoint);
+    ours.map(|checkpoint| checkpoint.id).max().unwrap_or_default()
+}
+
 /// The result of a deletion, or of its dry run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeletedFiles {
@@ -235,105 +164,96 @@ pub fn delete_subsumed_except(
     now: Timestamp,
     held: &[CheckpointId],
 ) -> Result<DeletedFiles, CheckpointError> {
-    forget_subsumed(storage, registry, retention, now, held)?.delete(storage)
-}
-
-/// The files of checkpoints that the registry has forgotten. No new checkpoint can name them any more, see [`lost_files`],
-/// so publications need not wait for their deletion.
-#[derive(Debug, Default)]
-#[must_use = "the files stay until they are orphans"]
-pub struct Forgotten {
-    deleted: DeletedFiles,
-    /// The oldest checkpoint that remains; `None` if none was forgotten.
-    oldest_kept: Option<CheckpointId>,
-}
-
-/// Removes the subsumed checkpoints from the registry, except the `held` ones. No checkpoint may be published meanwhile.
-pub fn forget_subsumed(
-    storage: &dyn CheckpointStorage,
-    registry: &dyn CheckpointRegistry,
-    retention: &Retention,
-    now: Timestamp,
-    held: &[CheckpointId],
-) -> Result<Forgotten, CheckpointError> {
     let recorded = registry.recorded()?;
     let mut old = subsumed(&recorded, retention, now);
     old.retain(|checkpoint| !held.contains(&checkpoint.id));
+    delete_checkpoints(storage, registry, &recorded, &old)
+}
+
+/// Deletes the `old` ones among the `recorded` checkpoints, the files that only they name, and spare files that have had their
+/// chance. Checkpoints may be published meanwhile, if the `old` ones no longer count as holders of their files.
+pub fn delete_checkpoints(
+    storage: &dyn CheckpointStorage,
+    registry: &dyn CheckpointRegistry,
+    recorded: &[Recorded],
+    old: &[&Recorded],
+) -> Result<DeletedFiles, CheckpointError> {
     if old.is_empty() {
-        return Ok(Forgotten::default());
+        return Ok(DeletedFiles::default());
     }
 
-    let is_old = |checkpoint: &&Recorded| old.iter().any(|old| old.folder == checkpoint.folder);
-    let needed = files_of(recorded.iter().filter(|checkpoint| !is_old(checkpoint)));
+    let mut files = storage.list("")?;
+    // Metadata first: a crash on the way leaves orphans, not a checkpoint without its files.
+    old.iter().try_for_each(|checkpoint| registry.forget(checkpoint))?;
+
+    // A checkpoint that was published since `recorded` may have taken over files of the old ones.
+    let remaining = registry.recorded()?;
+    let needed = files_of(&remaining);
     let named = files_of(old.iter().copied());
-    let belongs_to_old = |path: &str| {
+    let newest = newest_of(recorded);
+    files.retain(|Stored { path, .. }| {
         let folder = path.split('/').next().unwrap_or_default();
         // The whole folder goes: it may hold temporary files that no metadata names.
-        named.contains(path) || old.iter().any(|old| old.folder == folder)
-    };
-    let mut deleted = DeletedFiles::default();
-    for file in storage.list("")? {
-        if belongs_to_old(&file.path) && !needed.contains(file.path.as_str()) {
-            deleted.files.push(file);
+        let is_of_old = named.contains(path.as_str()) || old.iter().any(|old| old.folder == folder);
+        let is_outdated = uploaded_for(path).is_some_and(|id| id <= newest);
+        (is_of_old || is_outdated) && !needed.contains(path.as_str())
+    });
+    delete_listed(storage, &files)?;
+
+    // The job never resumes from a stop savepoint that is older than all remaining checkpoints.
+    let kept = remaining.iter().filter(|checkpoint| checkpoint.kind == BarrierKind::Checkpoint);
+    let oldest = kept.map(|checkpoint| checkpoint.id).min();
+    for id in stopped::recorded(storage)? {
+        if Some(id) < oldest {
+            storage.delete(&stopped::path(id))?;
         }
     }
-
-    for checkpoint in &old {
-        // Metadata first: a crash on the way leaves orphans, not a checkpoint without its files.
-        registry.forget(checkpoint)?;
-        deleted.checkpoints.push(checkpoint.id);
-    }
-
-    let kept = recorded
-        .iter()
-        .filter(|checkpoint| !is_old(checkpoint) && checkpoint.kind == BarrierKind::Checkpoint);
-    Ok(Forgotten { deleted, oldest_kept: kept.map(|checkpoint| checkpoint.id).min() })
+    Ok(DeletedFiles { checkpoints: old.iter().map(|checkpoint| checkpoint.id).collect(), files })
 }
 
-impl Forgotten {
-    /// Deletes the files.
-    pub fn delete(self, storage: &dyn CheckpointStorage) -> Result<DeletedFiles, CheckpointError> {
-        let paths: Vec<&str> = self.deleted.files.iter().map(|file| file.path.as_str()).collect();
-        storage.delete_all(&paths)?;
-
-        // The job never resumes from a stop savepoint that is older than all remaining checkpoints.
-        if let Some(oldest) = self.oldest_kept {
-            for id in stopped::recorded(storage)? {
-                if id < oldest {
-                    storage.delete(&stopped::path(id))?;
-                }
-            }
-        }
-        Ok(self.deleted)
+/// Lists the shared files that were uploaded for checkpoint `first` or a later one, and that no recorded checkpoint names.
+pub fn spare_files(
+    storage: &dyn CheckpointStorage,
+    registry: &dyn CheckpointRegistry,
+    first: CheckpointId,
+) -> Result<Vec<Stored>, CheckpointError> {
+    let mut files = storage.list(SHARED)?;
+    files.retain(|file| uploaded_for(&file.path) >= Some(first));
+    if !files.is_empty() {
+        let recorded = registry.recorded()?;
+        let needed = files_of(&recorded);
+        files.retain(|file| !needed.contains(file.path.as_str()));
     }
+    Ok(files)
 }
 
-/// Deletes the files that subtasks have written for an aborted checkpoint, and no others. Its folder
+/// Deletes files in any order.
+pub fn delete_listed(
+    storage: &dyn CheckpointStorage,
+    files: &[Stored],
+) -> Result<(), CheckpointError> {
+    let paths: Vec<&str> = files.iter().map(|file| file.path.as_str()).collect();
+    storage.delete_all(&paths)
+}
+
+/// Deletes the files that subtasks have written for an aborted checkpoint, but for spare ones. Its folder
 /// may also hold the checkpoint of a later attempt, which reuses the number, or files of a user.
 pub fn delete_aborted<'a>(
     storage: &dyn CheckpointStorage,
     folder: &str,
     files: impl IntoIterator<Item = &'a SubtaskFile>,
 ) -> Result<(), CheckpointError> {
-    let mut deleted = Ok(());
+    let mut paths = Vec::new();
     for SubtaskFile { file, index, .. } in files {
-        // The shared files of a savepoint are in its own folder.
-        let root = match index.barrier.kind {
-            BarrierKind::Checkpoint => "",
-            BarrierKind::Savepoint | BarrierKind::Stop => folder,
-        };
-        // Earlier checkpoints hold the other shared files.
-        let fresh = index
-            .shared()
-            .filter(|shared| shared.since == index.barrier.id)
-            .map(|shared| join(root, &shared.file.path));
-
-        for path in fresh.chain([join(folder, &file.path)]) {
-            // After a failure, the other files are deleted nevertheless.
-            deleted = deleted.and(storage.delete(&path));
+        // The shared files of a savepoint are in its own folder, and belong to it alone.
+        if index.barrier.kind != BarrierKind::Checkpoint {
+            paths.extend(index.shared().map(|shared| join(folder, &shared.file.path)));
         }
+        paths.push(join(folder, &file.path));
     }
-    deleted
+
+    let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
+    storage.delete_all(&paths)
 }
 
 /// Marks the incomplete checkpoints after the newest complete one as aborted. A run does so before it
@@ -376,8 +296,7 @@ pub fn discard(storage: &dyn CheckpointStorage, folder: &str) -> Result<(), Chec
     }
 
     storage.delete(&join(folder, METADATA))?;
-    let files = storage.list(folder)?;
-    files.iter().try_for_each(|file| storage.delete(&file.path))
+    delete_listed(storage, &storage.list(folder)?)
 }
 
 /// Deletes all checkpoints of a job that has ended for good, with the files that they share. Savepoints
@@ -389,9 +308,7 @@ pub fn discard_all(storage: &dyn CheckpointStorage) -> Result<(), CheckpointErro
     }
 
     for folder in [SHARED, CLAIMS] {
-        for file in storage.list(folder)? {
-            storage.delete(&file.path)?;
-        }
+        delete_listed(storage, &storage.list(folder)?)?;
     }
 
     // Without a savepoint here or elsewhere, only the id of the job is left.
@@ -399,9 +316,7 @@ pub fn discard_all(storage: &dyn CheckpointStorage) -> Result<(), CheckpointErro
     let of_savepoint =
         |file: &Stored| file.path.contains('/') || stopped::parse(&file.path).is_some();
     if !left.iter().any(of_savepoint) {
-        for file in left {
-            storage.delete(&file.path)?;
-        }
+        delete_listed(storage, &left)?;
     }
     Ok(())
 }
@@ -453,6 +368,7 @@ pub fn delete_orphans(
     let files = orphans(storage.list("")?, &recorded, retention, now);
 
     if !dry {
+        // One by one, because their order matters.
         files.iter().try_for_each(|file| storage.delete(&file.path))?;
     }
     Ok(DeletedFiles { checkpoints: Vec::new(), files })

@@ -16,7 +16,8 @@ pub struct CheckpointSettings {
     #[serde(rename = "interval_ms", with = "optional_millis")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<u64>"))]
     pub interval: Option<Duration>,
-    /// The time after which an incomplete checkpoint is aborted. Default: 60 s.
+    /// The time after which an incomplete checkpoint is aborted. It begins again whenever a subtask saves or uploads more
+    /// of its state. Default: 60 s.
     #[serde(rename = "timeout_ms", with = "in_millis")]
     #[cfg_attr(feature = "schema", schemars(with = "u64"))]
     pub timeout: Duration,

@@ -40,11 +40,12 @@ pub enum StateData {
     Elements(Vec<Vec<u8>>),
     /// Spilled keyed state: the files of its backing store.
     Files(IncrementalSnapshot),
-    /// Spilled keyed state for a savepoint: its entries are read while the file is written.
-    #[serde(skip)]
-    Streamed(Streamed),
     /// Keyed state that is still in a large checkpoint file.
     Stored(StoredGroups),
+    /// Spilled keyed state for a savepoint: its entries are read while the file is written.
+    // It must be last: serde would decode the variants after a skipped one with other numbers.
+    #[serde(skip)]
+    Streamed(Streamed),
 }
 
 impl StateData {

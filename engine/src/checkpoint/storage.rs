@@ -5,7 +5,7 @@
 //! <root>/<job>/chk-7/_metadata           published last: with it the checkpoint is complete
 //! <root>/<job>/chk-7/_aborted            the checkpoint never counts, even if its metadata arrive late
 //! <root>/<job>/savepoint-8-<random>/...  a savepoint, the same inside, and its shared/<random>
-//! <root>/<job>/shared/<random>           files that several checkpoints name
+//! <root>/<job>/shared/7-<random>         a file that checkpoint 7 has uploaded, and that later ones may name
 //! <root>/<job>/stopped-8                 the location of the savepoint that ended the job
 //! <root>/<job>/job-id                    the job's id, which moves with its checkpoints
 //! <root>/<job>/claims/3                  the fencing token of the third process that runs the job
@@ -157,6 +157,17 @@ pub fn checkpoint_folder(id: CheckpointId) -> String {
 /// Returns a new folder for a savepoint without a given one.
 pub fn savepoint_folder(storage: &dyn CheckpointStorage, id: CheckpointId) -> String {
     format!("savepoint-{id}-{}", &storage.fresh_name()[..12])
+}
+
+/// Returns a new path for a shared file that checkpoint `id` uploads.
+pub(super) fn shared_path(storage: &dyn CheckpointStorage, id: CheckpointId) -> String {
+    format!("{SHARED}/{id}-{}", storage.fresh_name())
+}
+
+/// Returns the checkpoint for which a shared file was uploaded; `None` for other files, and for those of earlier versions.
+pub(super) fn uploaded_for(path: &str) -> Option<CheckpointId> {
+    let (id, _) = path.strip_prefix(SHARED)?.strip_prefix('/')?.split_once('-')?;
+    id.parse().ok().map(CheckpointId)
 }
 
 /// Joins a folder and a file name. The empty folder is the root of the storage.

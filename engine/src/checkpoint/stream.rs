@@ -17,6 +17,7 @@ use crate::error::{Error, Result};
 use crate::sync::Mutex;
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// The number of entries that are read at once.
@@ -31,6 +32,12 @@ const VERIFIED_BYTES: u64 = if cfg!(test) { 100 } else { 512 << 10 };
 pub trait EntryStream: Send {
     /// Adds about `budget` entries. Returns `true` if there are no more.
     fn next(&mut self, into: &mut KeyedSection, budget: usize) -> Result<bool>;
+
+    /// Visits some encoded keys instead, each with its key group. Returns `true` if there are no more.
+    fn next_keys(&mut self, _visit: &mut dyn FnMut(u32, &[u8]) -> Result) -> Result<bool> {
+        // Without its keys, nothing shows that they are still in their key groups.
+        Err(Error::keys_moved())
+    }
 }
 
 /// An empty section and the entries to fill it with.
@@ -87,6 +94,12 @@ impl StoredGroups {
     pub fn groups(&self) -> impl Iterator<Item = StoredGroup<'_>> {
         let path = &self.path;
         self.groups.iter().map(move |index| StoredGroup { path, index })
+    }
+
+    /// Returns only the sections of these key groups.
+    pub(super) fn within(&self, groups: &Range<u32>) -> Self {
+        let within = self.groups.iter().filter(|index| groups.contains(&index.group));
+        StoredGroups { path: self.path.clone(), groups: within.cloned().collect() }
     }
 
     /// Makes the path start at `folder` instead of the storage.

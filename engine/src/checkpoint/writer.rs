@@ -9,6 +9,7 @@ use super::error::CheckpointError;
 use super::file::{END, FORMAT, MAGIC, WITHOUT_SHARED};
 use super::index::{DataIndex, GroupIndex, Section, SubtaskIndex};
 use super::metadata::{FileRef, SubtaskFile};
+use super::progress;
 use super::snapshot::{KeyGroupSnapshot, StateData, TaskStateSnapshot};
 use super::storage::{CheckpointStorage, Put, join};
 use super::stream::{ENTRIES, Streamed};
@@ -111,6 +112,7 @@ impl Writer<'_, '_> {
             self.hash.update(chunk);
             self.length += chunk.len() as u64;
             (self.put)(chunk)?;
+            progress::step_done();
         }
 
         Ok(Section { offset, length: self.length - offset, checksum: Checksum::end(&checksum) })

@@ -48,6 +48,8 @@ pub struct GraphBuilder {
     pub(crate) gate: Option<SourceGate>,
     pub(crate) key_types: KeyTypes,
     pub(crate) separation: Separation,
+    /// `true` if the user has chosen the job's number of key groups, even if it is the default one.
+    has_named_key_groups: bool,
 }
 
 /// A shared handle to a graph under construction.
@@ -169,6 +171,11 @@ impl GraphBuilder {
     /// Runs operators in separate actors wherever their records can be sent.
     pub fn disable_chaining(&mut self) {
         self.separation.is_everywhere = true;
+    }
+
+    /// Makes the number of key groups in the job's settings replace that of a checkpoint.
+    pub fn name_key_groups(&mut self) {
+        self.has_named_key_groups = true;
     }
 
     /// Returns the first operator of a vertex that does more than receive records, or else the first one.

@@ -209,6 +209,9 @@ where
             return Ok(());
         };
         if !pending.builder.complete() {
+            if !pending.builder.waits() {
+                checkpoints.participant.saved_more();
+            }
             checkpoints.pending = Some(pending);
             return Ok(());
         }

@@ -222,6 +222,7 @@ impl StoreScan {
         let restored = RestoredFiles {
             images: vec![image],
             groups: 0..max_parallelism,
+            key_groups: max_parallelism,
             origin: Some(&files.shared),
         };
         let scan = store.scan_files(&restored, image)?;

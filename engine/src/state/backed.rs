@@ -325,7 +325,7 @@ impl<K: Key, V: StateValue> CheckpointedState for BackedTable<K, V> {
     }
 
     fn entry_codec(&self) -> Option<EntryCodec> {
-        Some(EntryCodec::of::<K, V>(Layout::Table))
+        Some(EntryCodec::keyed::<K, V>(Layout::Table))
     }
 
     fn find_entries(&mut self, found: &mut FoundEntries<'_>) -> Result {

@@ -65,7 +65,7 @@ impl<K: Key> CheckpointedState for SpilledDeadlines<K> {
     }
 
     fn entry_codec(&self) -> Option<EntryCodec> {
-        Some(EntryCodec::of::<K, ()>(Layout::Timers))
+        Some(EntryCodec::keyed::<K, ()>(Layout::Timers))
     }
 
     fn start_snapshot(&mut self) -> Result {
@@ -113,10 +113,15 @@ impl<K: Key> CheckpointedState for SpilledDeadlines<K> {
 
     fn read_files(
         &mut self,
-        _: &RestoredFiles<'_>,
-        _: &IncrementalSnapshot,
+        files: &RestoredFiles<'_>,
+        image: &IncrementalSnapshot,
     ) -> Result<Box<dyn EntryStream>> {
-        // Another program saved these files. The operator builds the queue from its state instead.
+        // The keys of files that were taken as they are may have to be checked.
+        if self.restored {
+            return self.queue.read_files(files, image);
+        }
+
+        // No other entries are needed: the operator builds the queue from its state instead.
         Ok(Box::new(EmptyStream))
     }
 }

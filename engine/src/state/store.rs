@@ -384,7 +384,7 @@ impl<K: Key, C: StateEntry> CheckpointedState for CheckpointedTable<'_, K, C> {
     }
 
     fn entry_codec(&self) -> Option<EntryCodec> {
-        Some(EntryCodec::of::<K, C>(Layout::Table))
+        Some(EntryCodec::keyed::<K, C>(Layout::Table))
     }
 
     fn find_entries(&mut self, found: &mut FoundEntries<'_>) -> Result {

@@ -267,7 +267,7 @@ where
     }
 
     fn entry_codec(&self) -> Option<EntryCodec> {
-        Some(EntryCodec::of::<K, SavedPane<C, S>>(Layout::Panes))
+        Some(EntryCodec::keyed::<K, SavedPane<C, S>>(Layout::Panes))
     }
 
     fn find_entries(&mut self, found: &mut FoundEntries<'_>) -> Result {

@@ -213,7 +213,7 @@ impl<K: Key, V: StateValue> CheckpointedState for CheckpointedSlices<'_, K, V> {
     }
 
     fn entry_codec(&self) -> Option<EntryCodec> {
-        Some(EntryCodec::of::<K, V>(Layout::Slices))
+        Some(EntryCodec::keyed::<K, V>(Layout::Slices))
     }
 
     fn find_entries(&mut self, found: &mut FoundEntries<'_>) -> Result {
@@ -385,7 +385,7 @@ impl<K: Key> CheckpointedState for CheckpointedFiredWindows<'_, K> {
     }
 
     fn entry_codec(&self) -> Option<EntryCodec> {
-        Some(EntryCodec::of::<K, i64>(Layout::Table))
+        Some(EntryCodec::keyed::<K, i64>(Layout::Table))
     }
 
     fn start_snapshot(&mut self) -> Result {

@@ -88,7 +88,8 @@ fn a_wrong_default_is_reported_with_its_line() {
         format!("a.md:3: {port}"),
     ];
     assert_eq!(wrong_defaults("a.md", text), expected);
-    let text = "`--max-parallelism N` (default 128), `--checkpoint-interval MS` (default: 10,000)";
+    let text =
+        "`--max-parallelism N` (default 1,024), `--checkpoint-interval MS` (default: 10,000)";
     assert!(wrong_defaults("a.md", text).is_empty());
 }
 

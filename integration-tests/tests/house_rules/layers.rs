@@ -114,6 +114,7 @@ const STATE_BACKEND: Layers = Layers {
         "sorted_run",
         "jobs",
         "resources",
+        "local_copies",
         "options",
         "database",
         "batch",

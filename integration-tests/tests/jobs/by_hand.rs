@@ -192,7 +192,7 @@ fn vertices_written_by_hand_have_side_outputs_key_groups_and_ids() {
         let operator = job.operators.iter().find(|o| o.name == name);
         job.max_parallelism(operator.expect("it is there").vertex)
     };
-    assert_eq!((most("sums"), most("odd")), (7, 128));
+    assert_eq!((most("sums"), most("odd")), (7, 1024));
     env.execute("sides").expect("the job runs");
 
     // Of the odd numbers those that end in 9 have the greatest sum: 9 + 19 + ... + 999.

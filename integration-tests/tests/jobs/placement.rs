@@ -61,7 +61,7 @@ fn rescale_deals_to_the_subtasks_near_each_producer() {
         .sink("out", out.clone());
     env.execute("rescale").expect("the job runs");
     let want = [(0, 0), (0, 1), (1, 2), (1, 3)];
-    let want = want.map(|(from, to)| (vec![from, 128, to, 128], 250));
+    let want = want.map(|(from, to)| (vec![from, 1024, to, 1024], 250));
     assert_eq!(ways(&out), BTreeMap::from(want));
 }
 
@@ -74,7 +74,7 @@ fn global_sends_all_to_the_first_subtask() {
         .operate("to", Passes::default())
         .sink("out", out.clone());
     env.execute("global").expect("the job runs");
-    assert_eq!(ways(&out), BTreeMap::from([(vec![0, 128], 900)]));
+    assert_eq!(ways(&out), BTreeMap::from([(vec![0, 1024], 900)]));
 }
 
 #[test]

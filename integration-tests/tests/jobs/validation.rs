@@ -12,7 +12,7 @@ fn a_bad_graph_lists_all_its_problems() {
     let env = StreamEnv::with_parallelism(1);
     let _unused = env.source("lonely", Generator::new(1, |n| n)).map(|n| n).name("last");
     env.source("one", Generator::new(1, |n| n)).uid("x").parallelism(0).sink("a", BlackHole);
-    env.source("two", Generator::new(1, |n| n)).uid("x").parallelism(200).sink("b", BlackHole);
+    env.source("two", Generator::new(1, |n| n)).uid("x").parallelism(2_000).sink("b", BlackHole);
     let error = env.execute("bad").expect_err("it does not run").to_string();
     for part in
         ["'last'", "without a sink", "parallelism 0", "above its max_parallelism", "uid 'x'"]
@@ -133,7 +133,7 @@ fn a_side_output_after_an_exchange_is_told_of() {
 
 #[test]
 fn what_only_the_whole_graph_tells_comes_with_all_else() {
-    let mut env = StreamEnv::with_parallelism(200);
+    let mut env = StreamEnv::with_parallelism(2_000);
     let mut checkpoints = CheckpointSettings::every(Duration::from_secs(1));
     checkpoints.unaligned = true;
     env.settings_mut().checkpoints = Some(checkpoints);
@@ -152,7 +152,7 @@ fn what_only_the_whole_graph_tells_comes_with_all_else() {
         .sink("out", BlackHole);
     let all = problems(&env).join("\n");
     for part in [
-        "parallelism 200 is above its max_parallelism 128",
+        "parallelism 2000 is above its max_parallelism 1024",
         "'misplaced': an aligned watermark strategy follows an exchange",
         "'window': this trigger can't merge windows, but sessions merge",
     ] {

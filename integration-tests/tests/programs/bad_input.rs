@@ -279,8 +279,8 @@ fn more_subtasks_than_key_groups() {
     let ended = place.carrier_day(&january, &more);
     ended.in_one_line(&["parallelism 9 is above its max_parallelism 8"]);
     place.holds_no_result();
-    let arguments = ["--query", "q5", "--parallelism", "129", "--events", "10"];
-    run("nexmark", arguments).badly(1, &["parallelism 129 is above its max_parallelism 128"]);
+    let arguments = ["--query", "q5", "--parallelism", "1025", "--events", "10"];
+    run("nexmark", arguments).badly(1, &["parallelism 1025 is above its max_parallelism 1024"]);
 }
 
 #[test]

@@ -1,107 +1,161 @@
-//! The costs of a job in a bucket, as counts. `make growth` adds ten times the parallelism and the workers.
+//! The costs of a job, as counts. `make growth` adds ten times the parallelism and the workers, the state, and the age.
 
-use integration_tests::processes::{Running, example};
-use integration_tests::s3_mock::{BUCKET, MockS3};
+mod hot_key;
+mod job;
+
 use integration_tests::until;
-use std::process::{Command, Stdio};
-use tidegate::operator::Clock;
+use job::{Backend, Job, Size};
+use std::time::Duration;
 
-/// The size of the subtasks' files once the job has seen most of its keys.
-const FULL_STATE_BYTES: usize = 500_000;
+const SMALL: Size = Size { parallelism: 6, workers: 3, accounts: 40_000 };
 
-#[derive(Clone, Copy, Debug)]
-struct Size {
-    parallelism: u32,
-    workers: u32,
+/// Returns `true` if the long form runs.
+fn is_long() -> bool {
+    std::env::var_os("TIDEGATE_GROWTH").is_some()
 }
 
 fn sizes() -> Vec<Size> {
-    let mut sizes = vec![Size { parallelism: 6, workers: 3 }];
-    if std::env::var_os("TIDEGATE_GROWTH").is_some() {
-        sizes.push(Size { parallelism: 60, workers: 30 });
-    }
-    sizes
+    let wide = Size { parallelism: 60, workers: 30, accounts: 40_000 };
+    let large = Size { accounts: 400_000, ..SMALL };
+    if is_long() { vec![SMALL, wide, large] } else { vec![SMALL] }
 }
 
-/// Starts a job that counts 100,000 keys, from its newest checkpoint.
-fn start(bucket: &MockS3, size: Size) -> Running {
-    let mut job = Command::new(example("counts"));
-    job.envs(bucket.environment()).stdout(Stdio::null());
-    job.args(["--checkpoint-dir", &format!("s3://{BUCKET}/state"), "--restore", "latest"]);
-    job.args(["--checkpoint-interval", "200"]);
-    job.args(["--source-rate", &(60_000 / size.parallelism).to_string()]);
-    job.args(["--parallelism", &size.parallelism.to_string()]);
-    job.args(["--workers", &size.workers.to_string()]);
-    Running(job.spawn().expect("it starts"))
-}
-
-/// Returns the number of the newest complete checkpoint; 0 if there is none.
-fn newest(bucket: &MockS3) -> u64 {
-    let paths = bucket.paths();
-    let numbers = paths
-        .iter()
-        .filter_map(|path| path.strip_suffix("/_metadata")?.rsplit_once("/chk-")?.1.parse().ok());
-    numbers.max().unwrap_or(0)
-}
-
-/// Returns the paths of the subtasks' files of a checkpoint, and their size together.
-fn files_of(bucket: &MockS3, checkpoint: u64) -> (Vec<String>, usize) {
-    let mut paths = bucket.paths();
-    let folder = format!("/chk-{checkpoint}/");
-    paths.retain(|path| path.contains(&folder) && !path.contains("/_"));
-    let bytes = paths.iter().filter_map(|path| bucket.object(path)).map(|file| file.len()).sum();
-    (paths, bytes)
-}
-
-#[test]
-fn a_restore_reads_the_state_once_with_any_number_of_workers() {
+/// Resumes a job after each kind of change. It may read this many times its state.
+fn resume_after_each_change(backend: Backend, most_for_rescale: f64) {
     for size in sizes() {
-        // With the dates of this bucket, no checkpoint is deleted.
-        let bucket = MockS3::start();
-        let first = start(&bucket, size);
-        let is_full = || files_of(&bucket, newest(&bucket)).1 >= FULL_STATE_BYTES;
-        until("a checkpoint has most keys", is_full);
-        drop(first);
+        let mut job = Job::filled(backend, size);
+        assert!(job.resume("failure", &[]) <= 1.2);
 
-        // A request of the first run may still complete one more checkpoint, so the second run says which one it reads.
-        let last = newest(&bucket) + 1;
-        let _second = start(&bucket, size);
-        until("the job has resumed", || newest(&bucket) > last);
-        let was_read = |checkpoint: &u64| {
-            files_of(&bucket, *checkpoint).0.iter().any(|path| bucket.sent_bytes(path) > 0)
-        };
-        let restored = (1..=last).find(was_read).expect("it has read a checkpoint");
+        job.rebuild();
+        let uploaded = job.bucket.received_bytes();
+        assert!(job.resume("another build", &[]) <= 1.2);
+        if backend == Backend::RocksDb {
+            let uploaded = job.bucket.received_bytes() - uploaded;
+            assert!(uploaded < job.state_bytes() / 2, "it has uploaded {uploaded} bytes again");
+        }
 
-        let (files, state) = files_of(&bucket, restored);
-        let read: usize = files.iter().map(|path| bucket.sent_bytes(path)).sum();
-        let count = |method| files.iter().map(|path| bucket.count(method, path)).sum::<usize>();
-        let requests = count("GET") + count("HEAD");
-        let metadata = bucket.sent_bytes(&format!("state/counts/chk-{restored}/_metadata"));
-        println!(
-            "growth: restore, {size:?}: {read} of {state} bytes in {requests} requests, and {metadata} bytes of metadata"
-        );
-        assert!(read >= state && read <= state * 12 / 10);
-        assert_eq!(count("HEAD"), 0);
+        job.size.parallelism += 1;
+        assert!(job.resume("rescale", &[]) <= most_for_rescale);
+        job.finish(&[]);
     }
 }
 
 #[test]
-fn an_old_checkpoint_is_deleted_with_a_few_requests_at_any_parallelism() {
+fn each_process_reads_its_share_of_state_in_memory() {
+    resume_after_each_change(Backend::Memory, 1.2);
+}
+
+#[test]
+fn each_process_reads_its_share_of_state_in_rocksdb() {
+    resume_after_each_change(Backend::RocksDb, 2.1);
+}
+
+#[test]
+fn each_process_reads_its_share_of_a_savepoint() {
     for size in sizes() {
-        let bucket = MockS3::start();
-        bucket.set_date(&Clock::System.now().to_string());
-        let _job = start(&bucket, size);
-        until("a checkpoint is complete", || newest(&bucket) > 0);
-        let fifth = newest(&bucket) + 4;
-        until("five are deleted", || {
-            newest(&bucket) > fifth && files_of(&bucket, fifth).0.is_empty()
+        let mut job = Job::filled(Backend::RocksDb, size);
+        job.stop_with_savepoint();
+        job.rebuild();
+        assert!(job.resume("savepoint", &[]) <= 1.2);
+        job.finish(&[]);
+    }
+}
+
+#[test]
+fn a_build_that_moves_a_single_key_loses_nothing() {
+    for (backend, workers) in [(Backend::Memory, 0), (Backend::Memory, 3), (Backend::RocksDb, 3)] {
+        let mut job = Job::filled(backend, Size { workers, ..SMALL });
+        job.rebuild();
+        let said = job.finish(&["--move-one-key", "--restart", "none"]);
+        assert!(said.contains("each subtask reads the whole state"), "{said}");
+    }
+}
+
+#[test]
+fn a_job_keeps_its_key_groups_unless_it_names_others_or_outgrows_them() {
+    for backend in [Backend::Memory, Backend::RocksDb] {
+        let mut job = Job::new(backend, Size { parallelism: 3, ..SMALL });
+        job.fill(&["--max-parallelism", "4"]);
+        job.resume("no number of key groups", &[]);
+        assert_eq!(job.key_groups(), 4);
+
+        job.size.parallelism = 5;
+        job.resume("more subtasks than key groups", &[]);
+        assert_eq!(job.key_groups(), 1_024);
+
+        job.resume("128 key groups", &["--max-parallelism", "128"]);
+        assert_eq!(job.key_groups(), 128);
+        job.resume("1,024 key groups", &["--max-parallelism", "1024"]);
+        assert_eq!(job.key_groups(), 1_024);
+        job.finish(&[]);
+    }
+}
+
+#[test]
+fn the_share_of_a_worker_has_the_output_that_waits_in_the_checkpoint() {
+    let folder = tempfile::tempdir().expect("there is room for files");
+    let options = ["--output", folder.path().to_str().expect("it is text")];
+    let mut job = Job::new(Backend::Memory, SMALL);
+    job.fill(&options);
+    job.finish(&options);
+
+    let files = std::fs::read_dir(folder.path().join("all")).expect("it has written");
+    let texts =
+        files.flatten().map(|file| std::fs::read_to_string(file.path()).expect("it is text"));
+    let visits: usize = texts.map(|text| text.lines().count()).sum();
+    assert_eq!(visits as u64, 2 * SMALL.accounts);
+}
+
+#[test]
+fn workers_that_survive_a_failure_fetch_nothing_again() {
+    for size in sizes() {
+        let mut job = Job::filled(Backend::RocksDb, size);
+        let lost = 1.0 / f64::from(size.workers);
+        assert!(job.lose_a_worker() <= lost + 0.1);
+        job.finish(&[]);
+    }
+}
+
+#[test]
+fn a_checkpoint_completes_although_its_upload_takes_longer_than_its_timeout() {
+    for backend in [Backend::RocksDb, Backend::Memory] {
+        // Each subtask has 2 MB, and both take 8 s.
+        let mut job = Job::new(backend, Size { parallelism: 2, workers: 2, ..SMALL });
+        job.bucket.set_link(Duration::from_millis(30), 500_000.0);
+        job.environment.push(("TIDEGATE__EXECUTION__CHECKPOINTING__TIMEOUT", "3 s"));
+        job.interval_ms = 3_000;
+        job.fill(&["--restart", "none"]);
+
+        let (sent, state) = (job.bucket.received_bytes(), job.state_bytes());
+        println!("growth: slow bucket, {backend:?}: {sent} bytes sent for a state of {state}");
+        // State in memory is sent whole with each checkpoint, and the first one may come too early.
+        assert!(backend == Backend::Memory || sent <= state * 12 / 10);
+    }
+}
+
+#[test]
+fn old_checkpoints_are_deleted_with_a_few_requests_at_any_width_and_age() {
+    let mut cases = vec![(SMALL, 20)];
+    if is_long() {
+        cases.extend([(sizes()[1], 20), (SMALL, 200)]);
+    }
+
+    for (size, checkpoints) in cases {
+        let mut job = Job::new(Backend::RocksDb, size);
+        job.interval_ms = 50;
+        job.let_checkpoints_expire();
+        job.fill(&[]);
+        let last = job.newest() + checkpoints;
+        until("it has taken them, and deleted the first", || {
+            job.newest() >= last && job.oldest() > last - checkpoints
         });
 
-        let deletions = bucket.count("POST", "") + bucket.count("DELETE", "");
-        let checkpoints = newest(&bucket) as usize;
+        let deletions = job.bucket.count("POST", "") + job.bucket.count("DELETE", "");
+        let (taken, files) = (job.newest() as usize, job.bucket.paths().len());
         println!(
-            "growth: deletion, {size:?}: {deletions} requests after {checkpoints} checkpoints"
+            "growth: {taken} checkpoints, {size}: {deletions} deletions, {files} files, {}",
+            job.processes()
         );
-        assert!(deletions <= 2 * checkpoints + 2);
+        assert!(deletions <= 2 * taken + 2);
     }
 }

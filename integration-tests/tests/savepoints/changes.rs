@@ -47,13 +47,13 @@ fn a_removed_operator_is_named_and_left_behind_only_when_told_to() {
 }
 
 #[test]
-fn another_number_of_key_groups_is_an_error() {
-    let (folder, ledger) = (folder(), Ledger::default());
-    let place = stopped(2, folder.path(), &ledger, None);
-    let run = Run { max_parallelism: 64, ..Run::from(&place) };
-    let error = refused(&run, &ledger);
-    for words in ["max_parallelism 128", "64", "operator '"] {
-        assert!(error.contains(words), "{error}");
+fn all_kinds_of_state_move_to_fewer_or_more_key_groups() {
+    for max_parallelism in [7, 1_000] {
+        let (folder, ledger) = (folder(), Ledger::default());
+        let place = stopped(2, folder.path(), &ledger, None);
+        let run = Run { parallelism: 3, max_parallelism, ..Run::from(&place) };
+        finish(&run, folder.path(), &ledger);
+        assert_whole(&ledger, &format!("with {max_parallelism} key groups"));
     }
 }
 

@@ -2,11 +2,14 @@
 
 mod credentials;
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use super::super::s3_mock::{BUCKET, MockS3, Reaction};
 use super::*;
 use tidegate_engine::checkpoint::CheckpointStorage;
+use tidegate_engine::checkpoint::progress::Listening;
 
 fn millis(count: u64) -> Duration {
     Duration::from_millis(count)
@@ -35,6 +38,22 @@ fn a_file_may_take_longer_than_any_timeout() {
     let range = storage.read_range("chk-1/a", 100, 30_000).expect("reads");
     assert!(range == content()[100..30_100]);
     assert_eq!(server.count("GET", "chk-1/a"), 2, "one request for each");
+}
+
+#[test]
+fn a_large_request_reports_progress_while_it_is_under_way() {
+    let server = MockS3::start();
+    server.set_link(millis(30), 2e6);
+    let storage = open(&server, &[]);
+    let reports = Arc::new(AtomicUsize::new(0));
+    let counter = reports.clone();
+    let _listening = Listening::start(Some(Arc::new(move || {
+        counter.fetch_add(1, Relaxed);
+    })));
+
+    storage.write("shared/1-a", &[&vec![7; 2 << 20]]).expect("writes");
+    assert!(reports.load(Relaxed) > 0);
+    assert_eq!(server.received_bytes(), 2 << 20);
 }
 
 #[test]

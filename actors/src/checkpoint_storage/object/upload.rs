@@ -50,7 +50,11 @@ impl Upload<'_> {
         // `write` never waits, so the pieces must be small to bound the number of parts in memory.
         for piece in bytes.chunks(PART_SIZE) {
             may_fail!("object_store::before_part", storage, "write", path);
-            storage.wait("write", path, multipart.wait_for_capacity(CONCURRENT_PARTS))?;
+            storage.wait_for_transfer(
+                "write",
+                path,
+                multipart.wait_for_capacity(CONCURRENT_PARTS),
+            )?;
             // `write` spawns a task, which needs the context of the runtime.
             let _within = storage.runtime().enter();
             multipart.write(piece);
@@ -63,12 +67,18 @@ impl Upload<'_> {
     pub fn finish(mut self) -> Result<(), CheckpointError> {
         let Upload { storage, path, .. } = self;
         let Some(multipart) = self.multipart.take() else {
-            let store = match self.gathered.len() {
-                ..=SMALL_FILE_BYTES => &storage.shared.store,
-                _ => &storage.shared.uploads,
+            let payload = PutPayload::from(self.gathered);
+            let sent = match payload.content_length() {
+                ..=SMALL_FILE_BYTES => {
+                    storage.wait("write", path, storage.shared.store.put(&self.object, payload))
+                }
+                _ => storage.wait_for_transfer(
+                    "write",
+                    path,
+                    storage.shared.uploads.put(&self.object, payload),
+                ),
             };
-            let put = store.put(&self.object, PutPayload::from(self.gathered));
-            return storage.wait("write", path, put).map(drop);
+            return sent.map(drop);
         };
 
         // The failpoint returns from its function, and the parts must be deleted before `finish` returns.
@@ -82,7 +92,7 @@ impl Upload<'_> {
             return Err(error);
         }
 
-        storage.wait("write", path, multipart.finish())?;
+        storage.wait_for_transfer("write", path, multipart.finish())?;
         may_fail!("object_store::after_finish", storage, "write", path);
         Ok(())
     }

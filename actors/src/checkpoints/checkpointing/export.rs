@@ -77,13 +77,15 @@ impl CheckpointExport {
     /// Holds a checkpoint, and returns its metadata file.
     pub fn read_metadata(&self, id: CheckpointId) -> Result<Vec<u8>, CheckpointError> {
         failpoint!("export::before_metadata");
-        let Checkpointing { storage, holds, .. } = &self.checkpointing;
-        {
-            // A deletion that has started doesn't see this hold, so it must have removed the metadata before the read.
-            let _lock = self.checkpointing.registry_lock.lock();
-            holds.hold(id);
+        let Checkpointing { storage, holds, doomed, .. } = &self.checkpointing;
+        let path = join(&checkpoint_folder(id), METADATA);
+
+        // A deletion that has started doesn't see this hold.
+        holds.hold(id);
+        if doomed.lock().contains(&id) {
+            return Err(CheckpointError::Missing { path: storage.location(&path) });
         }
-        storage.read(&join(&checkpoint_folder(id), METADATA), LARGEST_METADATA)
+        storage.read(&path, LARGEST_METADATA)
     }
 
     /// Returns the files with these paths, in their order. Fails if one is not part of the checkpoint.

@@ -2,6 +2,7 @@
 //! of a failed checkpoint be deleted.
 
 use super::Checkpointing;
+use super::deletion::Remaining;
 use crate::checkpoint_storage::CheckpointLocation;
 use crate::checkpoints::fencing::FencingToken;
 use crate::checkpoints::ledger::Recording;
@@ -50,8 +51,8 @@ impl Checkpointing {
     }
 
     fn record(&self, target: &CheckpointLocation, metadata: &CheckpointMetadata) -> Outcome {
-        let _lock = self.registry_lock.lock();
-        match self.find_lost_files(metadata) {
+        let doomed = self.doomed.lock();
+        match self.find_lost_files(metadata, &doomed) {
             Ok(None) => {}
             Ok(Some(reason)) => return Outcome::Failed(reason),
             Err(error) => return Outcome::Failed(error.to_string()),
@@ -79,8 +80,10 @@ impl Checkpointing {
     fn find_lost_files(
         &self,
         metadata: &CheckpointMetadata,
+        doomed: &[CheckpointId],
     ) -> Result<Option<String>, CheckpointError> {
-        let lost = retention::lost_files(&*self.registry, metadata)?;
+        let remaining = Remaining { registry: &*self.registry, doomed };
+        let lost = retention::missing_files(&*self.storage, &remaining, metadata)?;
         let count = lost.len();
         Ok(lost.first().map(|first| {
             format!("{count} of its files were deleted with the checkpoint that held them, {first} first")
@@ -119,8 +122,8 @@ impl Checkpointing {
         target: &CheckpointLocation,
         metadata: &CheckpointMetadata,
     ) -> Result<Resolution, CheckpointError> {
-        let _lock = self.registry_lock.lock();
-        if let Some(reason) = self.find_lost_files(metadata)? {
+        let doomed = self.doomed.lock();
+        if let Some(reason) = self.find_lost_files(metadata, &doomed)? {
             // The metadata may still arrive, and must not count then.
             abort(&*target.storage, &target.folder)?;
             return Ok(Resolution::Failed(reason));

@@ -8,13 +8,14 @@ use crate::system::failpoints::failpoint;
 use crate::system::program;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use tidegate_engine::channel::EdgeId;
-use tidegate_engine::checkpoint::load::{Load, Newest, load_by_key_group, load_verified};
-use tidegate_engine::checkpoint::storage::{checkpoint_folder, read_metadata};
+use tidegate_engine::checkpoint::load::{Newest, load_by_key_group, load_verified};
+use tidegate_engine::checkpoint::storage::checkpoint_folder;
 use tidegate_engine::checkpoint::{
     self as checkpoint, BarrierKind, CheckpointError, CheckpointId, CheckpointMetadata,
-    CheckpointSelector, CheckpointStorage, FilesOrigin, Loaded, PrefixStorage, RestoredJob,
-    retention,
+    CheckpointSelector, CheckpointStorage, FilesOrigin, KeyPlacement, Loaded, PrefixStorage,
+    RestoredJob, retention,
 };
 use tidegate_engine::error::Error;
 use tidegate_engine::graph::OperatorId;
@@ -39,40 +40,11 @@ pub(crate) struct FirstAttempt {
     pub restored: Option<CheckpointLocation>,
 }
 
-/// Options for restoring a checkpoint.
-#[derive(Clone, Copy)]
-pub(crate) struct RestoreOptions {
-    /// `true` if the checkpoint is in the job's own storage.
-    pub is_own: bool,
-    /// `true` if state without an operator is ignored. Otherwise it is an error.
-    pub allow_non_restored_state: bool,
-    /// The time to which event time is set back.
-    pub rewind: Option<Timestamp>,
-}
-
 /// The processes whose subtasks read a checkpoint.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Readers {
     ThisProcess,
     Workers,
-}
-
-impl Readers {
-    /// Loads a checkpoint for an attempt. With `load`, keyed state stays in the storage, from which each subtask reads its share.
-    fn load(
-        self,
-        storage: &dyn CheckpointStorage,
-        which: CheckpointSelector<'_>,
-        load: &Load<'_>,
-    ) -> Result<Loaded, CheckpointError> {
-        // After another program, each subtask looks for its keys in all groups. Those of this process can share one copy.
-        if self == Readers::ThisProcess
-            && !is_of_this_program(&read_metadata(storage, &which.folder())?)
-        {
-            return checkpoint::load(storage, which);
-        }
-        load(storage, which)
-    }
 }
 
 /// Returns `true` if exactly this program has taken a checkpoint. Without a build ID, that is unknown.
@@ -81,33 +53,89 @@ fn is_of_this_program(metadata: &CheckpointMetadata) -> bool {
     program.is_some() && program == program::identifier()
 }
 
-/// Prepares a loaded checkpoint of `storage` for the subtasks.
+/// Prepares the loaded state of a checkpoint in `storage` for the subtasks.
 pub(crate) fn restore_job(
-    loaded: Loaded,
+    job: RestoredJob,
     storage: Arc<dyn CheckpointStorage>,
-    options: RestoreOptions,
+    from: &RestoredFrom,
 ) -> RestoredJob {
-    let is_same_program = is_of_this_program(&loaded.metadata);
-    let job = loaded
-        .job
-        .allow_non_restored_state(options.allow_non_restored_state)
-        .rewinding(options.rewind)
-        .of_same_program(is_same_program);
-
-    let is_checkpoint = loaded.metadata.kind == BarrierKind::Checkpoint;
-    job.with_files(FilesOrigin {
+    let origin = FilesOrigin {
         // A savepoint belongs to its user, so later checkpoints must not share its files.
-        is_same_job: options.is_own && is_checkpoint,
+        is_same_job: from.is_own && from.is_checkpoint,
         // Paths of files start at the storage in a checkpoint, and at its folder in a savepoint.
-        storage: if is_checkpoint {
+        storage: if from.is_checkpoint {
             storage
         } else {
-            Arc::new(PrefixStorage::new(storage, loaded.folder))
+            Arc::new(PrefixStorage::new(storage, from.folder.as_str()))
         },
-    })
+    };
+
+    job.allow_non_restored_state(from.allow_non_restored_state)
+        .rewinding(from.rewind)
+        .with_placement(from.placement)
+        .with_older(from.older.clone())
+        .with_files(origin)
 }
 
 impl Checkpointing {
+    /// Makes later attempts look for their keys in all key groups of another program's checkpoint. Returns `false` if they do
+    /// so already.
+    pub(crate) fn note_moved_keys(&self) -> bool {
+        !self.have_keys_moved.swap(true, Relaxed)
+    }
+
+    fn placement_in(&self, metadata: &CheckpointMetadata) -> KeyPlacement {
+        if is_of_this_program(metadata) {
+            KeyPlacement::Known
+        } else if self.have_keys_moved.load(Relaxed) {
+            KeyPlacement::Unknown
+        } else {
+            KeyPlacement::Presumed
+        }
+    }
+
+    /// Loads a checkpoint for an attempt. Keyed state stays in the storage, from which each subtask reads its share.
+    fn load(
+        &self,
+        storage: &dyn CheckpointStorage,
+        which: CheckpointSelector<'_>,
+        readers: Readers,
+    ) -> Result<Loaded, CheckpointError> {
+        let loaded = load_by_key_group(storage, which)?;
+        // Subtasks that all read all key groups can share one copy, if they are in one process.
+        if readers == Readers::ThisProcess
+            && self.placement_in(&loaded.metadata) == KeyPlacement::Unknown
+        {
+            return checkpoint::load(storage, which);
+        }
+        Ok(loaded)
+    }
+
+    /// Loads the checkpoint that a user has named. `newest` is the job's own newest one.
+    fn load_named(
+        &self,
+        named: &CheckpointLocation,
+        newest: Option<CheckpointId>,
+        readers: Readers,
+    ) -> Result<Loaded, CheckpointError> {
+        let which = CheckpointSelector::Folder(&named.folder);
+        let loaded = self.load(&*named.storage, which, readers)?;
+
+        // Sinks discard all output after this checkpoint before a subtask opens. If it turned out to be damaged only then, a
+        // later one would have lost its output.
+        let id = loaded.metadata.id;
+        let has_later_sibling = || {
+            checkpoint::newest(&*named.storage)
+                .map_or(true, |newest| newest.is_some_and(|newest| newest.id() > id))
+        };
+        // The folder around a savepoint may be any, and is too large to be listed.
+        let is_checkpoint = loaded.metadata.kind == BarrierKind::Checkpoint;
+        if newest > Some(id) || is_checkpoint && has_later_sibling() {
+            load_verified(&*named.storage, which)?;
+        }
+        Ok(loaded)
+    }
+
     /// Waits until the ledger has recorded the checkpoint from which an attempt will start. `found` is the newest in the
     /// storage, or 0.
     fn confirm(&self, found: CheckpointId, location: &str) -> Result<(), Error> {
@@ -127,6 +155,7 @@ impl Checkpointing {
         readers: Readers,
     ) -> Result<Option<Restored>, Error> {
         let mut restore = &self.restore;
+        let mut newest_id = None;
         if self.takes_checkpoints() {
             let newest =
                 checkpoint::newest(&*self.storage).map_err(|error| self.unreadable(error))?;
@@ -139,7 +168,8 @@ impl Checkpointing {
                 _ => self.storage.location(""),
             };
             // The storage of a job that has just moved is empty, and the ledger ends with its copy.
-            let found = newest.map(|newest| newest.id()).or(self.copy.map(|copy| copy.id));
+            newest_id = newest.map(|newest| newest.id());
+            let found = newest_id.or(self.copy.map(|copy| copy.id));
             self.confirm(found.unwrap_or_default(), &location)?;
         }
 
@@ -157,12 +187,7 @@ impl Checkpointing {
                 }
             },
             Restore::From(target) => {
-                let selector = CheckpointSelector::Folder(&target.folder);
-                // Sinks discard all output after this checkpoint before a subtask opens. If it turned out to be damaged only
-                // then, a later checkpoint would have lost its output.
-                let loaded = readers
-                    .load(&*target.storage, selector, &load_verified)
-                    .map_err(Error::user)?;
+                let loaded = self.load_named(target, newest_id, readers).map_err(Error::user)?;
                 (loaded, &target.storage)
             }
         };
@@ -243,8 +268,8 @@ impl Checkpointing {
         let Some(CheckpointLocation { storage, folder }) = &first.restored else {
             return Ok(None);
         };
-        let loaded = readers
-            .load(&**storage, CheckpointSelector::Folder(folder), &load_by_key_group)
+        let loaded = self
+            .load(&**storage, CheckpointSelector::Folder(folder), readers)
             .map_err(Error::user)?;
         Ok(Some(self.prepare(loaded, storage)))
     }
@@ -276,18 +301,15 @@ impl Checkpointing {
 
         let storage = loaded.other_storage.clone().unwrap_or_else(|| storage.clone());
         let location = storage.permanent_location("");
-        let options = RestoreOptions {
+        let from = RestoredFrom {
             // `--restore PATH` may also name a checkpoint of the job's own storage.
             is_own: location == self.storage.permanent_location(""),
-            allow_non_restored_state: self.allow_non_restored_state,
-            rewind: self.rewind_event_time.filter(|to| Some(*to) != rewound_to),
-        };
-        let from = RestoredFrom {
             storage: location,
             folder: loaded.folder.clone(),
-            is_own: options.is_own,
-            allow_non_restored_state: options.allow_non_restored_state,
-            rewind: options.rewind,
+            is_checkpoint: loaded.metadata.kind == BarrierKind::Checkpoint,
+            placement: self.placement_in(&loaded.metadata),
+            allow_non_restored_state: self.allow_non_restored_state,
+            rewind: self.rewind_event_time.filter(|to| Some(*to) != rewound_to),
             older: loaded.job.older().map(str::to_owned),
         };
         let location =
@@ -295,7 +317,7 @@ impl Checkpointing {
 
         let is_failover =
             self.copy.is_some_and(|copy| copy.is_failover && copy.id == loaded.metadata.id);
-        let job = Arc::new(restore_job(loaded, storage, options).after_failover(is_failover));
+        let job = Arc::new(restore_job(loaded.job, storage, &from).after_failover(is_failover));
         Restored { job, from, location }
     }
 
@@ -303,7 +325,7 @@ impl Checkpointing {
     pub(crate) fn newest(&self, readers: Readers) -> Result<Option<Loaded>, Error> {
         failpoint!("checkpointing::before_load");
         let latest = checkpoint::latest_with(&*self.storage, &|storage, which| {
-            readers.load(storage, which, &load_by_key_group)
+            self.load(storage, which, readers)
         });
         failpoint!("checkpointing::after_load");
         match latest {

@@ -33,14 +33,9 @@ impl InitialState {
         self.restored.as_ref().map(|restored| restored.job.id)
     }
 
-    /// Returns the same state for subtasks in workers, which read the checkpoint themselves.
+    /// Returns the same state for subtasks in workers.
     pub fn into_plan(self, attempt: u32) -> AttemptPlan {
-        AttemptPlan {
-            number: attempt,
-            restored: self.restored.map(|restored| restored.from),
-            begun: self.begun,
-            rehearsal: None,
-        }
+        AttemptPlan { number: attempt, restored: self.restored, begun: self.begun, rehearsal: None }
     }
 }
 
@@ -124,7 +119,7 @@ fn read_checkpoint(
         }
         // If a newer run owns the folder by now, this one would delete its files.
         Some(ownership) => {
-            ownership.token.verify()?;
+            checkpointing.delete_spare_files(ownership.first.next_id, &ownership.token)?;
             ownership.token.clone()
         }
     };

@@ -27,9 +27,24 @@ impl Supervisor {
         }
     }
 
+    /// Gives subtasks more time to stop while they load their state, and advance. They see the order only afterwards.
+    fn wait_for_loads(&mut self) {
+        let Some(deadline) =
+            self.give_up_at.as_mut().filter(|_| self.unopened > 0 && !self.cancelled)
+        else {
+            return;
+        };
+
+        let mut latest = 0;
+        self.stats.each(|_, _, stats| latest = latest.max(stats.turn_began.load(Relaxed)));
+        let advanced = self.began + Duration::from_nanos(latest);
+        *deadline = (advanced + self.patience.stop).max(*deadline);
+    }
+
     /// Fails the job if a turn takes too long, and gives up on subtasks that don't stop.
     pub(super) fn watch(&mut self, ctx: &mut Context<Self>) {
         self.forgive_stop();
+        self.wait_for_loads();
 
         let is_over = |at: Option<Instant>| at.is_some_and(|at| at <= Instant::now());
         if is_over(self.give_up_at) && !self.awaits_answer() {

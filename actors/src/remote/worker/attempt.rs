@@ -4,17 +4,17 @@ use super::Worker;
 use super::peer_reader::PeerReader;
 use super::peers::{Peer, PeerHello};
 use super::reporter::Reporter;
-use crate::checkpoints::checkpointing::{RestoreOptions, restore_job};
+use crate::checkpoints::checkpointing::restore_job;
 use crate::network::frame::{Link, RemoteSubtask};
-use crate::network::protocol::{AttemptOrder, RegionOrder, RestoredFrom};
+use crate::network::protocol::{AttemptOrder, RegionOrder, WorkerState};
 use crate::remote::connection::Acceptor;
 use crate::subtask::addresses::{Mailbox, Reports, SubtaskAddresses};
 use crate::subtask::{Shared, SubtaskActor};
 use crate::system::blocking::blocking;
 use actix::prelude::*;
 use std::sync::Arc;
-use tidegate_engine::checkpoint::{CheckpointSelector, Rehearsal, RestoredJob, load_index};
-use tidegate_engine::error::{Error, Result};
+use tidegate_engine::checkpoint::{Rehearsal, RestoredJob};
+use tidegate_engine::error::Result;
 use tidegate_engine::flow::StageControl;
 use tidegate_engine::graph::TaskId;
 use tokio::task::JoinHandle;
@@ -222,29 +222,20 @@ impl Worker {
     /// Reads the checkpoint from which an attempt resumes, if there is one.
     async fn restore(
         &self,
-        from: Option<RestoredFrom>,
+        state: Option<WorkerState>,
         rehearsal: Option<Rehearsal>,
     ) -> Result<Option<Arc<RestoredJob>>> {
-        let Some(from) = from else {
+        let Some(state) = state else {
             return Ok(None);
         };
 
-        let storage = self.storages.borrow_mut().open(&from.storage)?;
-        let options = RestoreOptions {
-            is_own: from.is_own,
-            allow_non_restored_state: from.allow_non_restored_state,
-            rewind: from.rewind,
-        };
-
+        let storage = self.storages.borrow_mut().open(&state.from.storage)?;
         blocking(move || {
-            let folder = CheckpointSelector::Folder(&from.folder);
-            // The master has verified the rest of the files.
-            let mut loaded = load_index(&*storage, folder).map_err(Error::user)?;
-            loaded.job = loaded.job.with_older(from.older);
+            let mut job = state.load(&*storage)?;
             if rehearsal.is_some() {
-                loaded.job = loaded.job.without_in_flight_records();
+                job = job.without_in_flight_records();
             }
-            Ok(Some(Arc::new(restore_job(loaded, storage, options))))
+            Ok(Some(Arc::new(restore_job(job, storage, &state.from))))
         })
         .await
     }

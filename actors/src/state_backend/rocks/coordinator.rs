@@ -3,6 +3,7 @@
 use super::database::Database;
 use super::database::backend::Backend;
 use super::factory::RocksStoreFactory;
+use super::local_copies::LocalCopies;
 use super::resources::SharedResources;
 use crate::state_backend::report::{BackendId, BackendReport, PRESSURE, SCOPE, StateReport};
 use rocksdb::statistics::Ticker;
@@ -34,6 +35,7 @@ struct TrackedBackend {
 /// the block cache.
 pub struct StateCoordinator {
     resources: Arc<SharedResources>,
+    copies: Arc<LocalCopies>,
     /// Part of the names of its folders. Other coordinators of the process have folders beside them.
     number: u64,
     tracked: Mutex<Tracked>,
@@ -42,8 +44,10 @@ pub struct StateCoordinator {
 impl StateCoordinator {
     /// Creates a coordinator. The process's folder in `state_dir` is created with the first state.
     pub fn new(settings: RocksDbSettings) -> Self {
+        let resources = SharedResources::shared(settings);
         StateCoordinator {
-            resources: SharedResources::shared(settings),
+            copies: Arc::new(LocalCopies::new(resources.clone())),
+            resources,
             number: random(),
             tracked: Mutex::default(),
         }
@@ -74,7 +78,7 @@ impl StateCoordinator {
         };
         let id = BackendId(format!("state-{number}"));
         let name = format!("{}-{:016x}", id.0, self.number);
-        let backend = Arc::new(Backend::new(self.resources.clone(), name));
+        let backend = Arc::new(Backend::new(self.resources.clone(), self.copies.clone(), name));
 
         let tracked = TrackedBackend {
             task_manager: task_manager.to_owned(),
@@ -89,6 +93,11 @@ impl StateCoordinator {
     /// Creates an empty backend for a subtask of a job, and returns the factory of its stores.
     pub(crate) fn spill(&self, task_manager: &str, job: &str) -> Rc<dyn BackingStoreFactory> {
         Rc::new(self.create(task_manager, job).1)
+    }
+
+    /// Deletes the files that were kept for another attempt.
+    pub(crate) fn release_copies(&self) {
+        self.copies.release();
     }
 
     /// Returns the memory budget of the tables in front of all backends.

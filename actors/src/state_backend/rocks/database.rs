@@ -14,6 +14,7 @@ pub(crate) mod compaction;
 use super::disk_space;
 use super::error::failed;
 use super::layout::{LAYOUT_FAMILY, LAYOUT_KEY, ShardLayout};
+use super::local_copies::HeldCopies;
 use super::options::WRITE_BUFFERS;
 use super::process_folder::ProcessFolder;
 use backend::Backend;
@@ -44,8 +45,9 @@ pub struct Database {
     is_filtered: AtomicBool,
     /// Compacts shards after checkpoints.
     pub(super) compactor: Compactor,
-    /// Files that are part of a complete checkpoint.
+    /// Files that the checkpoint storage has.
     pub(super) uploaded_files: UploadedFiles,
+    pub(super) copies: Arc<HeldCopies>,
     /// Size of the state log in front of the database, and the number of keys that only the log has.
     pub(super) log_bytes: AtomicU64,
     pub(super) log_keys: AtomicU64,
@@ -100,6 +102,7 @@ impl Database {
             is_filtered: AtomicBool::new(is_filtered),
             compactor: Compactor::default(),
             uploaded_files: UploadedFiles::default(),
+            copies: Arc::new(HeldCopies::new(backend.copies.clone())),
             log_bytes: AtomicU64::new(0),
             log_keys: AtomicU64::new(0),
             #[cfg(test)]

@@ -4,6 +4,7 @@ use super::database::Database;
 use super::database::backend::Backend;
 use super::jobs::Jobs;
 use super::layout::{LAYOUT_FAMILY, group_of};
+use super::local_copies::HeldCopies;
 use super::log::Backlog;
 use super::shards::Shards;
 use crate::system::failpoints::failpoint;
@@ -11,8 +12,8 @@ use rocksdb::checkpoint::Checkpoint;
 use std::fs;
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
+use std::sync::{Arc, Weak};
 use tidegate_engine::checkpoint::backing_store::Export;
 use tidegate_engine::checkpoint::incremental::{Local, LocalFiles};
 use tidegate_engine::checkpoint::{FilesIndex, IncrementalSnapshot, UploadedFiles};
@@ -106,6 +107,7 @@ struct Links {
     folder: PathBuf,
     names: Vec<String>,
     stored: UploadedFiles,
+    copies: Weak<HeldCopies>,
     /// Keeps the parent folder.
     _backend: Arc<Backend>,
 }
@@ -146,6 +148,12 @@ impl LocalFiles for Links {
         Ok(Box::new(file))
     }
 
+    fn has_uploaded(&self, name: &str, path: &str) {
+        if let Some(copies) = self.copies.upgrade() {
+            copies.keep(&self.folder, name, path);
+        }
+    }
+
     fn stored(&self) -> &UploadedFiles {
         &self.stored
     }
@@ -172,6 +180,7 @@ fn check_room(database: &Database, backlog: u64) -> Result<(), String> {
 
 fn export(shards: &Shards, backlog: Option<Backlog>) -> Result<IncrementalSnapshot, String> {
     let database = &*shards.database;
+    database.copies.retain(&database.uploaded_files);
     check_room(database, backlog.as_ref().map_or(0, Backlog::bytes))?;
     if let Some(backlog) = backlog {
         backlog.ingest(shards).map_err(|error| error.to_string())?;
@@ -182,6 +191,7 @@ fn export(shards: &Shards, backlog: Option<Backlog>) -> Result<IncrementalSnapsh
         folder: database.backend.fresh_folder("links").map_err(|error| error.to_string())?,
         names: Vec::new(),
         stored: database.uploaded_files.clone(),
+        copies: Arc::downgrade(&database.copies),
         _backend: database.backend.clone(),
     };
 

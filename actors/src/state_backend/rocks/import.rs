@@ -4,6 +4,7 @@
 //! are deleted from it. Entries of further old subtasks are ingested. If keys may have moved to other key groups, all
 //! files are read entry by entry instead.
 
+use super::database::backend::Backend;
 use super::database::{Database, Db, read_layout};
 use super::error::failed;
 use super::export::{FORMATS, MANIFEST, TABLE_FILE};
@@ -13,13 +14,15 @@ use super::shards::{Shards, write_options};
 use super::sorted_run::{Change, SortedRun};
 use crate::system::failpoints::failpoint;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use tidegate_engine::checkpoint::{IncrementalSnapshot, RestoredFiles, progress};
+use tidegate_engine::checkpoint::{IncrementalSnapshot, RestoredFiles, progress, transfer_all};
 use tidegate_engine::error::{Error, Result};
 
 /// Bytes of entries that are copied at a time.
 const COPY_BATCH_SIZE: usize = 1 << 20;
+/// Files that a subtask fetches at a time. Each has a chunk in memory.
+const FETCHED_AT_ONCE: usize = 4;
 
 /// Returns the restored state, which replaces `empty`; `None` if there are no files.
 pub(super) fn import(empty: &Shards, files: &RestoredFiles<'_>) -> Result<Option<Arc<Shards>>> {
@@ -29,7 +32,13 @@ pub(super) fn import(empty: &Shards, files: &RestoredFiles<'_>) -> Result<Option
     };
 
     let image = files.images[largest];
-    let (database, layout) = open(empty, files, image)?;
+    let folder = fetch_database(empty, files, image)?;
+    // Before the database is open, and compacts them.
+    let copies = &empty.database.copies;
+    copies.keep_all(&folder, &image.index.files);
+    let (database, layout) = open(empty, files, folder)?;
+    database.copies.take_over(copies);
+
     failpoint!("state_backend::before_clip");
     clip(&database, &layout, files, image)?;
     failpoint!("state_backend::after_clip");
@@ -52,28 +61,40 @@ pub(super) fn import(empty: &Shards, files: &RestoredFiles<'_>) -> Result<Option
     Ok(Some(shards))
 }
 
-/// Opens the files of a snapshot as a new database. Returns it with its layout.
-pub(super) fn open(
+/// Writes the files of a snapshot into the folder of a new database, and returns that.
+pub(super) fn fetch_database(
     current: &Shards,
     files: &RestoredFiles<'_>,
     image: &IncrementalSnapshot,
-) -> Result<(Arc<Database>, ShardLayout)> {
-    let groups = current.layout().groups;
-    let current = &current.database;
-    let backend = &current.backend;
-
+) -> Result<PathBuf> {
+    let backend = &current.database.backend;
     let folder = backend.fresh_folder("database")?;
     failpoint!("state_backend::before_fetch");
-    fetch(files, image, &folder)?;
+    fetch(backend, files, image, &folder)?;
     failpoint!("state_backend::after_fetch");
+    Ok(folder)
+}
 
-    let database = Database::open(backend.clone(), folder, current.state(), current.is_filtered())?;
-    let layout = database.layout(groups)?;
+/// Opens fetched files as a database like the current one. Returns it with its layout.
+pub(super) fn open(
+    current: &Shards,
+    files: &RestoredFiles<'_>,
+    folder: PathBuf,
+) -> Result<(Arc<Database>, ShardLayout)> {
+    let current = &current.database;
+    let database =
+        Database::open(current.backend.clone(), folder, current.state(), current.is_filtered())?;
+    let layout = database.layout(files.key_groups)?;
     Ok((database, layout))
 }
 
 /// Writes the files of a snapshot into `folder`, under the names that RocksDB expects.
-fn fetch(files: &RestoredFiles<'_>, image: &IncrementalSnapshot, folder: &Path) -> Result {
+fn fetch(
+    backend: &Backend,
+    files: &RestoredFiles<'_>,
+    image: &IncrementalSnapshot,
+    folder: &Path,
+) -> Result {
     let index = &image.index;
     if !FORMATS.contains(&index.format.as_str()) {
         return Err(Error::user(format_args!(
@@ -84,15 +105,15 @@ fn fetch(files: &RestoredFiles<'_>, image: &IncrementalSnapshot, folder: &Path) 
 
     let io = |error: std::io::Error| failed("write what was saved", folder, error);
     fs::create_dir_all(folder).map_err(io)?;
-    for file in &index.files {
+    let storage = files.storage()?;
+    transfer_all(storage, &index.files, FETCHED_AT_ONCE, |file| {
         // The name comes from the checkpoint, and must not lead out of the folder.
         let number = file.name.strip_suffix(TABLE_FILE).unwrap_or_default();
         if number.is_empty() || !number.bytes().all(|byte| byte.is_ascii_digit()) {
             return Err(failed("use", folder, format!("a file named {}", file.name)));
         }
-        fs::write(folder.join(&file.name), files.read(&file.file)?).map_err(io)?;
-        progress::step_done();
-    }
+        backend.copies.fetch(storage, &file.file, &folder.join(&file.name))
+    })?;
 
     // The manifest follows a line with its name.
     let end = image.manifest.iter().position(|byte| *byte == b'\n');
@@ -155,7 +176,8 @@ fn copy(shards: &Shards, files: &RestoredFiles<'_>, image: &IncrementalSnapshot)
     let database = &shards.database;
     let folder = database.backend.fresh_folder("import")?;
     let _cleanup = TemporaryFolder(&folder);
-    fetch(files, image, &folder)?;
+    fetch(&database.backend, files, image, &folder)?;
+    database.copies.keep_all(&folder, &image.index.files);
 
     let error = |error: rocksdb::Error| failed("read what was saved", &folder, error);
     let options = database.backend.resources.database_options();

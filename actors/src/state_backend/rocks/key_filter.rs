@@ -11,7 +11,7 @@ mod key_set;
 
 use self::key_set::KeySet;
 use super::error::failed;
-use super::layout::PREFETCH_KEYS;
+use super::layout::{ALL_GROUPS, PREFETCH_KEYS};
 use super::memory::{BackendMemory, MemoryShare};
 use super::shards::Shards;
 use super::shards::visit_snapshot;
@@ -296,7 +296,7 @@ fn read_keys(shards: &Shards, set: &KeySet, cancelled: &AtomicBool) -> Result<u6
     let mut keys = 0;
     let mut hashes = Vec::new();
 
-    visit_snapshot(shards, || {}, &mut |key, _| {
+    visit_snapshot(shards, ALL_GROUPS, || {}, &mut |key, _| {
         hashes.push(hash_of(key));
         if hashes.len() == PREFETCH_KEYS {
             set.extend(&hashes);

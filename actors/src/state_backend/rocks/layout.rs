@@ -10,15 +10,18 @@
 //! that a checkpoint taken meanwhile contains it.
 
 use rocksdb::{DEFAULT_COLUMN_FAMILY_NAME, ReadOptions};
+use std::ops::Range;
 use std::sync::Arc;
 
 /// Keys whose places in a filter or an index are loaded into the processor's cache together.
 pub(super) const PREFETCH_KEYS: usize = 64;
 
-/// Number of shards of a divided state, over all its subtasks.
+/// The fewest shards of a divided state over all its subtasks, and the most into which one subtask divides its part.
 pub(super) const SHARDS: u32 = 64;
 /// Upper bound of all keys.
 pub(super) const BEHIND_ALL: [u8; 2] = [0xff; 2];
+/// The key groups below that bound.
+pub(super) const ALL_GROUPS: Range<u32> = 0..0xffff;
 /// Column family and key of the stored layout, in databases of divided states.
 pub(super) const LAYOUT_FAMILY: &str = DEFAULT_COLUMN_FAMILY_NAME;
 pub(super) const LAYOUT_KEY: &[u8] = b"divided";
@@ -104,7 +107,7 @@ impl ShardLayout {
             return None;
         }
 
-        // The stored number counts, because `SHARDS` may differ between versions.
+        // The stored number counts, because it depends on the state.
         let mut layout = self.with_shards(count);
         layout.mark = Some(mark.to_vec());
         Some(layout)
@@ -117,9 +120,13 @@ impl ShardLayout {
         [&count.to_be_bytes(), mark].concat()
     }
 
-    /// Starts to divide the state; all entries still have to be moved.
-    pub fn divide(&mut self) {
-        *self = self.clone().with_shards(SHARDS);
+    /// Starts to divide the state, so that `occupied` key groups are in about `shards` shards. All entries still have to be
+    /// moved.
+    pub fn divide(&mut self, shards: u64, occupied: u32) {
+        // The shards cover all key groups, because a restore may give the subtask others.
+        let count = shards.min(SHARDS.into()) * u64::from(self.groups) / u64::from(occupied.max(1));
+        let count = count.min(self.groups.into()) as u32;
+        *self = self.clone().with_shards(count.max(SHARDS));
         self.mark = Some(Vec::new());
     }
 
@@ -189,7 +196,9 @@ impl ShardLayout {
 
         // An undivided state has no shards and no mark: its original family contains all keys.
         let mark = self.mark.as_deref().unwrap_or_default();
-        for (shard, family) in self.shards.iter().enumerate() {
+        let reached = |key| if self.shards.is_empty() { 0 } else { self.shard_index(key) };
+        let shards = self.shards.iter().enumerate().take(reached(until) + 1);
+        for (shard, family) in shards.skip(reached(from)) {
             let end = self.begin(shard + 1);
             add(family, &self.begin(shard), end.as_slice().min(mark));
         }
@@ -213,7 +222,7 @@ mod tests {
         ) {
             let mut layout = ShardLayout::new("uid/state", groups);
             if let Some(mark) = &mark {
-                layout.divide();
+                layout.divide(16, 20);
                 layout.moved_to(&mark[..]);
                 let again = ShardLayout::new("uid/state", groups).decode(&layout.encode());
                 prop_assert_eq!(again.map(|again| again.mark), Some(Some(mark.clone())));
@@ -239,7 +248,7 @@ mod tests {
         let mut layout = ShardLayout::new("uid/state", 128);
         assert_eq!(layout.family_ranges(&[], &[]).len(), 1);
         assert_eq!(layout.moving(), None);
-        layout.divide();
+        layout.divide(16, 128);
         assert_eq!(layout.moving(), Some([].as_slice()));
         layout.moved_to(&BEHIND_ALL);
         assert_eq!(layout.moving(), None);
@@ -248,6 +257,18 @@ mod tests {
         assert!(pieces.iter().all(|piece| piece.complete));
         assert_eq!(shard_number(pieces[7].family, "uid/state"), Some(7));
         assert_eq!(shard_number("uid/state", "uid/state"), None);
+    }
+
+    #[test]
+    fn a_subtask_of_a_wide_job_gets_as_many_shards_as_its_size_needs() {
+        let shards_of = |occupied: u32| {
+            let mut layout = ShardLayout::new("uid/state", 1_024);
+            layout.divide(16, occupied);
+            layout.moved_to(&BEHIND_ALL);
+            layout.family_ranges(&[], &first_key(occupied)).len()
+        };
+        // At parallelism 1, 4, 16 and 100. A key group is never divided.
+        assert_eq!([1_024, 256, 64, 10].map(shards_of), [64, 16, 16, 10]);
     }
 
     #[test]

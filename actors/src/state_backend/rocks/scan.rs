@@ -2,7 +2,9 @@
 
 use super::error::failed;
 use super::jobs::Jobs;
+use super::layout::ALL_GROUPS;
 use super::shards::{Shards, visit_snapshot};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
 use std::thread::{self, JoinHandle};
@@ -51,7 +53,12 @@ pub(super) struct ThreadScan {
 impl ThreadScan {
     /// Starts the scan. Returns once its snapshot is taken, so that later writes do not affect it.
     pub fn begin(shards: &Arc<Shards>) -> Result<Self> {
-        let (scan, trigger) = ThreadScan::prepare(shards)?;
+        ThreadScan::begin_within(shards, ALL_GROUPS)
+    }
+
+    /// Starts a scan of some key groups.
+    pub fn begin_within(shards: &Arc<Shards>, groups: Range<u32>) -> Result<Self> {
+        let (scan, trigger) = ThreadScan::prepare(shards, groups)?;
         trigger.fire(Ok(()));
         Ok(scan)
     }
@@ -62,7 +69,7 @@ impl ThreadScan {
         ingest: impl FnOnce(&Shards) -> Result + Send + 'static,
         jobs: &mut Jobs,
     ) -> Result<Self> {
-        let (scan, trigger) = ThreadScan::prepare(shards)?;
+        let (scan, trigger) = ThreadScan::prepare(shards, ALL_GROUPS)?;
 
         let scanned = shards.clone();
         let work = move || {
@@ -76,7 +83,7 @@ impl ThreadScan {
     }
 
     /// Starts the thread, which waits for the trigger.
-    fn prepare(shards: &Arc<Shards>) -> Result<(Self, Trigger)> {
+    fn prepare(shards: &Arc<Shards>, groups: Range<u32>) -> Result<(Self, Trigger)> {
         let (send, chunks) = sync_channel(CHUNKS_AHEAD);
         let (start, started) = sync_channel(1);
         let (begun, fixed) = sync_channel(1);
@@ -87,7 +94,7 @@ impl ThreadScan {
                 .recv()
                 .map_err(|_| failed("read", scanned.database.path(), "an earlier write has failed"))
                 .and_then(|ready| ready);
-            if let Err(error) = started.and_then(|()| read(&scanned, begun, &send)) {
+            if let Err(error) = started.and_then(|()| read(&scanned, groups, begun, &send)) {
                 drop(send.send(Err(error)));
             }
         };
@@ -190,9 +197,14 @@ impl Drop for ThreadScan {
 }
 
 /// Sends all entries in chunks, until the receiver is dropped.
-fn read(shards: &Shards, begun: SyncSender<()>, send: &SyncSender<Received>) -> Result {
+fn read(
+    shards: &Shards,
+    groups: Range<u32>,
+    begun: SyncSender<()>,
+    send: &SyncSender<Received>,
+) -> Result {
     let mut changes = WriteBatch::default();
-    visit_snapshot(shards, || drop(begun), &mut |key, value| {
+    visit_snapshot(shards, groups, || drop(begun), &mut |key, value| {
         let put = changes.put(|bytes| {
             bytes.extend_from_slice(key);
             let key_end = bytes.len();

@@ -7,7 +7,7 @@ pub(crate) mod growth;
 use super::batch::Batch;
 use super::database::Database;
 use super::error::failed;
-use super::layout::{BEHIND_ALL, ShardLayout, group_of};
+use super::layout::{BEHIND_ALL, ShardLayout, first_key, group_of};
 use growth::Growth;
 use parking_lot::{RwLock, RwLockReadGuard};
 use rocksdb::{ErrorKind, ReadOptions, WriteOptions};
@@ -199,9 +199,22 @@ impl Shards {
         let mut layout = self.layout().clone();
         let size = self.database.property_of(&layout.whole, "rocksdb.live-sst-files-size");
         if size >= DIVIDED_AT_BUFFERS.saturating_mul(buffer) {
-            layout.divide();
+            // Each shard begins with the size of a write buffer.
+            layout.divide(size / buffer, self.occupied_groups(&layout.whole));
             self.set_layout(layout);
         }
+    }
+
+    /// Returns the number of key groups from the first to the last one in the files of a column family.
+    fn occupied_groups(&self, family: &str) -> u32 {
+        let mut files = self.database.db.live_files().unwrap_or_default();
+        files.retain(|file| file.column_family_name == family);
+
+        let (lowest, highest) = self.groups();
+        let first = files.iter().filter_map(|file| file.start_key.as_deref().map(group_of)).min();
+        let last = files.iter().filter_map(|file| file.end_key.as_deref().map(group_of)).max();
+        let last = last.unwrap_or(highest).min(highest);
+        last.saturating_sub(first.unwrap_or(lowest).max(lowest)) + 1
     }
 
     /// Moves more entries to the shards if the state is being divided. Called before `written` bytes are written.
@@ -255,9 +268,10 @@ impl Shards {
     }
 }
 
-/// Takes a snapshot and calls `begun`. Then visits its entries in order, as long as `visit` returns `true`.
+/// Takes a snapshot and calls `begun`. Then visits its entries of these key groups in order, as long as `visit` returns `true`.
 pub(super) fn visit_snapshot(
     shards: &Shards,
+    groups: Range<u32>,
     begun: impl FnOnce(),
     visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
 ) -> Result {
@@ -266,7 +280,7 @@ pub(super) fn visit_snapshot(
     let layout = locked.clone();
     // An open handle keeps a column family readable, even if it is dropped during the scan.
     let families: Vec<_> = layout
-        .family_ranges(&[], &[])
+        .family_ranges(&first_key(groups.start), &first_key(groups.end))
         .into_iter()
         .filter_map(|piece| Some((database.family_to_read(piece.family)?, piece)))
         .collect();

@@ -194,13 +194,13 @@ impl BackingStore for RocksStore {
         files: &RestoredFiles<'_>,
         image: &IncrementalSnapshot,
     ) -> Result<Box<dyn Scan>> {
-        let (database, layout) = import::open(&self.shards, files, image)?;
+        let folder = import::fetch_database(&self.shards, files, image)?;
+        let (database, layout) = import::open(&self.shards, files, folder)?;
         // These files are read once. Compacting them would take as much time again, and a buffer for each.
         database.db.cancel_all_background_work(true);
 
-        let groups = 0..layout.groups;
-        let scan = ThreadScan::begin(&Shards::new(database, layout, groups))?;
-        Ok(Box::new(scan))
+        let shards = Shards::new(database, layout, 0..files.key_groups);
+        Ok(Box::new(ThreadScan::begin_within(&shards, files.groups.clone())?))
     }
 }
 

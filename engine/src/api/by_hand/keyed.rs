@@ -52,7 +52,7 @@ impl<F, In, Out> KeyedVertexHandle<F, In, Out> {
         self.with(|vertex| vertex.parallelism(parallelism))
     }
 
-    /// Sets the number of key groups. The vertex can never have more subtasks than that.
+    /// Sets the number of key groups. The vertex can't have more subtasks than that.
     ///
     /// ```
     /// use tidegate::graph::Reduce;

@@ -15,6 +15,12 @@ pub(super) struct Pause {
     timeout: Duration,
 }
 
+impl Pause {
+    pub fn is_triggered(self) -> bool {
+        self.due == Timestamp::MAX
+    }
+}
+
 impl<F: Clone> Coordinator<F> {
     /// Returns `true` if records flow and further checkpoints will follow.
     pub fn can_hand_over(&self) -> bool {

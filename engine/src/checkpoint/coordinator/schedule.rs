@@ -1,9 +1,10 @@
 //! Triggers checkpoints, and advances pending ones as time passes.
 
+use super::pause::Pause;
 use super::pending::{Pending, Purpose, Stage};
 use super::{Coordinator, Life};
 use crate::checkpoint::barrier::{AlignmentType, BarrierKind};
-use crate::checkpoint::protocol::{Action, Publication, RequestId, SavepointKind};
+use crate::checkpoint::protocol::{Action, Publication, RequestId, SavepointKind, SubtaskRef};
 use crate::time::Timestamp;
 use std::time::Duration;
 
@@ -56,6 +57,21 @@ impl<F: Clone> Coordinator<F> {
             return Timestamp::MIN;
         }
         self.due.max(self.pause_until)
+    }
+
+    /// Gives the checkpoints that wait for a subtask their whole timeout again. It may still work for an earlier one, whose
+    /// files they will name.
+    pub(super) fn extend_timeouts(&mut self, subtask: SubtaskRef, now: Timestamp) {
+        // The timeout of a pause limits the time in which no record flows.
+        if self.pause.is_some_and(Pause::is_triggered) {
+            return;
+        }
+
+        for pending in &mut self.pending {
+            if !pending.snapshots.contains_key(&subtask) {
+                pending.expires = pending.expires.max(now + self.settings.timeout);
+            }
+        }
     }
 
     fn expire(&mut self, now: Timestamp, out: &mut Vec<Action<F>>) {

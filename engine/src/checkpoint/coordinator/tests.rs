@@ -1,5 +1,6 @@
 //! Tests each rule of the checkpoint protocol.
 
+mod progress;
 mod savepoints;
 
 use super::*;

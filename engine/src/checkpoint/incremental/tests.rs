@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::checkpoint::snapshot::{OperatorSnapshot, StateKind, StateSnapshot};
-use crate::checkpoint::{Barrier, Timing};
+use crate::checkpoint::{Barrier, Notice, Timing};
 use crate::testing::MemoryStorage;
 use crate::time::Timestamp;
 use proptest::prelude::*;
@@ -80,30 +80,47 @@ fn completed(id: u64) -> Notice {
 }
 
 #[test]
-fn only_files_that_no_complete_checkpoint_holds_are_uploaded() {
+fn files_outlive_an_aborted_checkpoint_until_a_later_one_is_complete_without_them() {
     let (storage, stored) = (MemoryStorage::default(), UploadedFiles::default());
     let first = store(&storage, 1, &["a", "b"], &stored);
     assert_eq!(since(&first), [("a", 1), ("b", 1)]);
     let second = store(&storage, 2, &["a", "c"], &stored);
-    assert_eq!(since(&second), [("a", 2), ("c", 2)], "1 is not known to be complete");
+    assert_eq!(since(&second), [("a", 1), ("c", 2)], "1 is still pending");
     stored.notify_checkpoint(completed(1));
     stored.notify_checkpoint(Notice::Aborted { id: CheckpointId(2) });
     let third = store(&storage, 3, &["a", "c"], &stored);
-    assert_eq!(since(&third), [("a", 1), ("c", 3)]);
-    assert_eq!(third[0].2, first[0].2);
+    assert_eq!(third, second);
     stored.notify_checkpoint(completed(3));
     let fourth = store(&storage, 4, &["a", "b", "c"], &stored);
-    assert_eq!(since(&fourth), [("a", 1), ("b", 4), ("c", 3)], "3 has no b");
+    assert_eq!(since(&fourth), [("a", 1), ("b", 4), ("c", 2)], "3 has no b");
+
+    // Checkpoint 5 has no files of this store.
+    stored.notify_checkpoint(completed(5));
+    assert_eq!(stored.find("b"), None);
 }
 
 #[test]
-fn a_failed_upload_leaves_no_files() {
+fn the_next_checkpoint_continues_an_upload_that_has_failed_or_was_aborted() {
+    let (storage, stored) = (MemoryStorage::default(), UploadedFiles::default());
+    let upload =
+        |id, names| upload_files(&storage, CheckpointId(id), &mut image(id, names, &stored));
+    let error = upload(1, &["a", "lost"]).expect_err("one is lost");
+    assert!(error.to_string().contains("it is lost"), "{error}");
+
+    stored.notify_checkpoint(Notice::Aborted { id: CheckpointId(2) });
+    let error = upload(2, &["a", "b"]).expect_err("it is too late");
+    assert!(error.to_string().contains("it was aborted"), "{error}");
+    assert_eq!(since(&store(&storage, 3, &["a", "b"], &stored)), [("a", 1), ("b", 3)]);
+    assert_eq!(storage.paths().len(), 2);
+}
+
+#[test]
+fn a_failed_savepoint_leaves_no_files() {
     let (storage, stored) = (MemoryStorage::default(), UploadedFiles::default());
     let mut image = image(1, &["a", "lost"], &stored);
-    let error = upload_files(&storage, CheckpointId(1), &mut image).expect_err("one is lost");
-    assert!(error.to_string().contains("it is lost"), "{error}");
+    image.barrier.kind = BarrierKind::Savepoint;
+    upload_files(&storage, CheckpointId(1), &mut image).expect_err("one is lost");
     assert_eq!(storage.paths(), Vec::<String>::new());
-    stored.notify_checkpoint(completed(1));
     assert_eq!(stored.find("a"), None);
 }
 
@@ -145,10 +162,10 @@ fn a_file_of_many_chunks_is_verified_to_its_last_byte() {
 }
 
 proptest! {
-    /// Each file that a complete checkpoint names was uploaded with the right content, for this checkpoint or for
-    /// another complete one.
+    /// Each file that a complete checkpoint names has the right content, and retention has had no right to delete it: the
+    /// complete checkpoint before it holds the file, or it was uploaded since.
     #[test]
-    fn a_complete_checkpoint_names_only_files_that_complete_ones_uploaded(
+    fn a_complete_checkpoint_names_only_files_that_retention_keeps(
         steps in prop::collection::vec((prop::collection::vec(0..9u8, 0..6), any::<bool>(), 0..3usize), 1..30),
     ) {
         let (storage, stored) = (MemoryStorage::default(), UploadedFiles::default());
@@ -159,7 +176,10 @@ proptest! {
             names.sort_unstable();
             names.dedup();
             let names: Vec<&str> = names.iter().map(String::as_str).collect();
-            open.push((id, store(&storage, id, &names, &stored)));
+            let files = store(&storage, id, &names, &stored);
+            let (newest, held) = complete.last().cloned().unwrap_or_default();
+            prop_assert!(files.iter().all(|file| file.1 > newest || held.contains(file)));
+            open.push((id, files));
             for _ in 0..finished.min(open.len()) {
                 let (id, files) = open.remove(0);
                 if completes {
@@ -172,8 +192,7 @@ proptest! {
         }
         for (id, files) in &complete {
             for (name, since, path) in files {
-                let known = complete.iter().any(|(other, _)| other == since);
-                prop_assert!(known && since <= id);
+                prop_assert!(since <= id);
                 let bytes = storage.read(path, 100).expect("is there");
                 prop_assert_eq!(bytes, format!("content of {name}").into_bytes());
             }

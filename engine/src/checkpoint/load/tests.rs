@@ -164,7 +164,7 @@ fn keyed_state_that_stays_in_a_savepoint_is_found_from_its_folder() {
     metadata.subtasks.push(file);
     publish_to(&storage, "savepoint-4", &metadata).expect("publishes");
     let from = CheckpointSelector::Folder("savepoint-4");
-    let loaded = load_by_key_group(&storage, from).expect("loads");
+    let loaded = load_as_if_large(&storage, from).expect("loads");
     let restored = loaded.job.operator("source", 0, 1, 128).expect("it fits");
     let mut restored = restored.expect("it was saved");
     let types = ("", "u8");
@@ -201,9 +201,17 @@ fn take_keyed_checkpoint(storage: &MemoryStorage, id: u64) -> String {
     join(&checkpoint_folder(id), &metadata.subtasks[0].file.path)
 }
 
+/// Loads like [`load_by_key_group`], but treats no file as small.
+fn load_as_if_large(
+    storage: &dyn CheckpointStorage,
+    which: CheckpointSelector<'_>,
+) -> Result<Loaded, CheckpointError> {
+    load_with(storage, which, stream::read_without_keys, 0)
+}
+
 /// Restores two subtasks from the newest checkpoint. Returns the errors, each with the name of the one that has found it.
 fn find_damage(storage: &Arc<MemoryStorage>) -> Vec<(String, String)> {
-    let loaded = match latest_with(&**storage, &load_by_key_group) {
+    let loaded = match latest_with(&**storage, &load_as_if_large) {
         Ok(loaded) => loaded,
         Err(error) => return vec![("master".to_owned(), error.to_string())],
     };
@@ -213,7 +221,7 @@ fn find_damage(storage: &Arc<MemoryStorage>) -> Vec<(String, String)> {
     let errors = (0..2).filter_map(|me| {
         let mut share = job.operator("source", me, 2, 128).expect("it fits").expect("it was saved");
         let groups = share.groups("keyed", ("", "u8")).expect("it is keyed");
-        let error = share.read_groups(&groups, &mut |_| Ok(())).err()?;
+        let error = share.read_groups(&groups, &mut |_, _| Ok(())).err()?;
         Some((format!("subtask {me}"), error.to_string()))
     });
     errors.collect()

@@ -33,11 +33,11 @@ impl<'a> RestoredGroup<'a> {
 }
 
 impl RestoredOperator<'_> {
-    /// Calls `visit` with the entries of each key group, in their order.
+    /// Calls `visit` with the number and the entries of each key group, in their order.
     pub(crate) fn read_groups(
         &self,
         groups: &[RestoredGroup<'_>],
-        visit: &mut dyn FnMut(&[u8]) -> Result,
+        visit: &mut dyn FnMut(u32, &[u8]) -> Result,
     ) -> Result {
         let is_same_file = |one: &RestoredGroup<'_>, next: &RestoredGroup<'_>| {
             one.stored().zip(next.stored()).is_some_and(|(one, next)| one.path == next.path)
@@ -45,7 +45,7 @@ impl RestoredOperator<'_> {
 
         for together in groups.chunk_by(is_same_file) {
             match together[0] {
-                RestoredGroup::Here(image) => visit(&image.bytes.joined())?,
+                RestoredGroup::Here(image) => visit(image.group, &image.bytes.joined())?,
                 RestoredGroup::Stored(first) => self.read_stored(first.path, together, visit)?,
             }
         }
@@ -57,17 +57,18 @@ impl RestoredOperator<'_> {
         &self,
         path: &str,
         groups: &[RestoredGroup<'_>],
-        visit: &mut dyn FnMut(&[u8]) -> Result,
+        visit: &mut dyn FnMut(u32, &[u8]) -> Result,
     ) -> Result {
         let origin =
             self.origin.ok_or_else(|| Error::internal("restored state without its storage"))?;
         let stored = groups.iter().filter_map(RestoredGroup::stored);
-        let sections: Vec<_> = stored.map(|group| group.index.section).collect();
+        let sections: Vec<_> = stored.clone().map(|group| group.index.section).collect();
 
         let mut reader = SectionReader::new(&*origin.storage, path, &sections);
-        while let Some(bytes) = reader.next().map_err(|error| self.unreadable(error))? {
+        for group in stored {
+            let bytes = reader.next().map_err(|error| self.unreadable(error))?;
             progress::step_done();
-            visit(bytes)?;
+            visit(group.index.group, bytes.unwrap_or_default())?;
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! Estimates the memory that restored state needs once it is decoded.
 
 use super::RestoredJob;
-use crate::checkpoint::snapshot::StateData;
+use crate::checkpoint::snapshot::{OperatorSnapshot, StateData};
 
 /// Bytes in memory for each encoded one: numbers are encoded with few bytes, and tables are up to half empty.
 const BYTES_PER_BYTE: u64 = 3;
@@ -11,15 +11,17 @@ const BYTES_PER_ENTRY: u64 = 48;
 impl RestoredJob {
     /// Estimates the bytes that the keyed state of an operator needs in memory, in all subtasks together.
     pub fn estimate_memory(&self, uid: &str) -> u64 {
-        let images = self.operators.get(uid).into_iter().flatten();
-        images
-            .flat_map(|image| &image.states)
-            .map(|state| estimate(&state.data))
-            .fold(0, u64::saturating_add)
+        self.memory.get(uid).copied().unwrap_or(0)
     }
 }
 
-fn estimate(data: &StateData) -> u64 {
+/// Estimates the bytes of the keyed state in these snapshots.
+pub(super) fn estimate(images: &[OperatorSnapshot]) -> u64 {
+    let states = images.iter().flat_map(|image| &image.states);
+    states.map(|state| estimate_state(&state.data)).fold(0, u64::saturating_add)
+}
+
+fn estimate_state(data: &StateData) -> u64 {
     let entries = match data {
         StateData::Groups(groups) => {
             groups.iter().map(|group| group.entries).fold(0, u64::saturating_add)

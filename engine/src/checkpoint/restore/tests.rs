@@ -72,7 +72,7 @@ proptest! {
             prop_assert_eq!(mine.rescaled_from(), (old != new).then_some(old));
             let keyed = mine.groups("keyed", ("u64", "u64")).expect("of these types");
             let mut numbers = Vec::new();
-            let read = mine.read_groups(&keyed, &mut |bytes| {
+            let read = mine.read_groups(&keyed, &mut |_, bytes| {
                 numbers.push(u32::from_le_bytes(*bytes.first_chunk().expect("its number")));
                 Ok(())
             });

@@ -9,6 +9,7 @@ use crate::checkpoint::{
 use crate::testing::MemoryStorage;
 use proptest::collection::vec;
 use proptest::prelude::*;
+use std::sync::Arc;
 
 const QUICK: Retention = Retention {
     retain: 2,
@@ -182,16 +183,48 @@ fn an_aborted_checkpoint_loses_its_own_files_and_no_others() {
     job.take_checkpoint(9, BarrierKind::Checkpoint, &[8]);
     job.write("mine/notes.txt");
     let others = job.storage.paths();
-    for (kind, folder, shared) in [
-        (BarrierKind::Checkpoint, "chk-9", "shared/9"),
-        (BarrierKind::Savepoint, "mine", "mine/shared/9"),
-    ] {
-        late.index.barrier.kind = kind;
-        job.write(&join(folder, "late"));
-        job.write(shared);
-        delete_aborted(&*job.storage, folder, [&late]).expect("deletes");
-        assert_eq!(job.storage.paths(), others);
-    }
+
+    late.index.barrier.kind = BarrierKind::Savepoint;
+    job.write("mine/late");
+    job.write("mine/shared/9");
+    delete_aborted(&*job.storage, "mine", [&late]).expect("deletes");
+    assert_eq!(job.storage.paths(), others);
+
+    late.index.barrier.kind = BarrierKind::Checkpoint;
+    job.write("chk-9/late");
+    job.write("shared/9");
+    delete_aborted(&*job.storage, "chk-9", [&late]).expect("deletes");
+    assert!(!job.has("chk-9/late") && job.has("shared/9"), "the next checkpoint may name it");
+    assert_eq!(job.storage.paths().len(), others.len() + 1);
+}
+
+#[test]
+fn a_spare_file_may_be_named_until_a_later_checkpoint_is_complete_and_is_deleted_then() {
+    let mut job = Job::new();
+    let mut spare = shared_file(0, 3);
+    spare.file.path = "shared/3-ab".to_owned();
+    let mut metadata = CheckpointMetadata::new(CheckpointId(9), BarrierKind::Checkpoint, "job");
+    let index = index_of(vec![spare]);
+    metadata.subtasks.push(SubtaskFile {
+        file: shared_file(0, 9).file,
+        index,
+        positions: Vec::new(),
+    });
+    let missing =
+        |job: &Job| missing_files(&*job.storage, &job.registry, &metadata).expect("looks");
+
+    job.take_checkpoint(1, BarrierKind::Checkpoint, &[1]);
+    job.take_checkpoint(2, BarrierKind::Checkpoint, &[1]);
+    assert_eq!(missing(&job), ["shared/3-ab"], "it is not there");
+    job.write("shared/3-ab");
+    job.write("shared/5-cd");
+    assert_eq!(missing(&job), Vec::<String>::new());
+
+    job.take_checkpoint(4, BarrierKind::Checkpoint, &[1]);
+    assert_eq!(missing(&job), ["shared/3-ab"], "it may go at any time");
+    job.advance_time(QUICK.grace.as_millis() as i64);
+    job.delete_subsumed();
+    assert!(!job.has("shared/3-ab") && job.has("shared/5-cd") && job.has("shared/1"));
 }
 
 #[test]

@@ -3,9 +3,9 @@
 use super::writer::{ChannelStateWriter, RECEIVED, SENT};
 use super::{ChannelStateDescriptor, Repartition};
 use crate::channel::{Record, StreamRecord};
-use crate::checkpoint::RestoredJob;
+use crate::checkpoint::{RestoredJob, RestoredOperator};
 use crate::error::Result;
-use crate::hash::{KeyShare, key_group};
+use crate::hash::key_group;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The restored records that one subtask replays before any new input of the edge.
@@ -48,8 +48,8 @@ impl<T: Record> ChannelStateReader<T> {
                 Repartition::ByKeyGroup => {
                     let mut owned = BTreeMap::new();
                     let groups = share.groups(state, ("", &value_type))?;
-                    share.read_groups(&groups, &mut |bytes| {
-                        self.take_owned(bytes, share.share(), hash_of, &mut owned)
+                    share.read_groups(&groups, &mut |group, bytes| {
+                        self.take_owned(group, bytes, &share, hash_of, &mut owned)
                     })?;
                     self.chunks.extend(owned.into_values());
                 }
@@ -71,15 +71,18 @@ impl<T: Record> ChannelStateReader<T> {
     /// because a type's `Hash` may have changed since.
     fn take_owned(
         &self,
+        saved_group: u32,
         mut bytes: &[u8],
-        share: KeyShare,
+        restored: &RestoredOperator<'_>,
         hash_of: &dyn Fn(&T) -> u64,
         owned: &mut BTreeMap<u32, Chunk>,
     ) -> Result {
+        let share = restored.share();
         while !bytes.is_empty() {
             let (mut record, taken) = self.descriptor.decode(bytes)?;
             bytes = &bytes[taken..];
             record.hash = hash_of(&record.value);
+            restored.check_key(saved_group, record.hash)?;
             if !share.owns(record.hash) {
                 continue;
             }
@@ -142,6 +145,7 @@ mod tests {
         CheckpointId, CheckpointMode, ChunkedBuffer, OperatorSnapshot, Participant, StateData,
         StateSnapshot,
     };
+    use crate::hash::KeyShare;
     use crate::hash::key_hash;
     use crate::testing::other_hashes::OtherHashes;
     use crate::time::Timestamp;

@@ -1,7 +1,7 @@
 //! Validation of a job graph. It reports all problems at once, each with its operator.
 
 use super::{GraphBuilder, GraphError, Job};
-use crate::constants::MOST_KEY_GROUPS;
+use crate::constants::{DEFAULT_MAX_PARALLELISM, MOST_KEY_GROUPS};
 use crate::graph::{
     JobGraph, JobSettings, OperatorId, SOURCE_KIND, TaskId, TaskSpec, Vertex, VertexId,
 };
@@ -69,7 +69,12 @@ impl GraphBuilder {
                 graph.fixed.push(VertexId(number as u32));
             }
             vertex.parallelism.get_or_insert(graph.settings.parallelism);
-            vertex.max_parallelism.get_or_insert(graph.settings.max_parallelism);
+            // Vertices without a number of their own keep that of a checkpoint.
+            if self.has_named_key_groups
+                || graph.settings.max_parallelism != DEFAULT_MAX_PARALLELISM
+            {
+                vertex.max_parallelism.get_or_insert(graph.settings.max_parallelism);
+            }
         }
         graph
     }

@@ -3,10 +3,10 @@
 //! A snapshot first writes back all changes from before its barrier. Newer changes wait until then. If they would change
 //! the exported files, they also wait until these are complete. Newer deletions wait in a separate write batch.
 
-use super::slots::KeyLayout;
+use super::slots::{KeyLayout, split_group};
 use crate::checkpoint::backing_store::{BackingStore, Export, MemoryReservation, Scan, WriteBatch};
 use crate::checkpoint::codec::{decode, encode_into};
-use crate::checkpoint::stream::EntryStream;
+use crate::checkpoint::stream::{ENTRIES, EntryStream};
 use crate::checkpoint::{IncrementalSnapshot, Key, KeyedSection, RestoredFiles, StateValue};
 use crate::error::Result;
 use std::time::Instant;
@@ -47,6 +47,11 @@ pub(crate) trait Transform: Send {
     /// Adds an entry to the section.
     fn put(&mut self, into: &mut KeyedSection, key: &[u8], value: &[u8]) -> Result;
 
+    /// Returns the encoded key in what follows the key group of a stored one; `None` if the entry has none.
+    fn key_in<'k>(&self, stored: &'k [u8]) -> Option<&'k [u8]> {
+        Some(stored)
+    }
+
     /// Adds entries that [`Transform::put`] has kept back.
     fn end(&mut self, _into: &mut KeyedSection) -> Result {
         Ok(())
@@ -70,6 +75,14 @@ impl EntryStream for ScanStream {
         // The next call may fill another section, so nothing may be kept back for it.
         self.transform.end(into)?;
         Ok(ended)
+    }
+
+    fn next_keys(&mut self, visit: &mut dyn FnMut(u32, &[u8]) -> Result) -> Result<bool> {
+        self.scan.wait()?;
+        self.scan.next(ENTRIES, &mut |stored, _| {
+            let (group, rest) = split_group(stored);
+            self.transform.key_in(rest).map_or(Ok(()), |key| visit(group, key))
+        })
     }
 }
 

@@ -92,7 +92,7 @@ impl<K: Key> CheckpointedState for TimerQueue<K> {
     }
 
     fn entry_codec(&self) -> Option<EntryCodec> {
-        Some(EntryCodec::of::<K, ()>(Layout::Timers))
+        Some(EntryCodec::keyed::<K, ()>(Layout::Timers))
     }
 
     fn start_snapshot(&mut self) -> Result {

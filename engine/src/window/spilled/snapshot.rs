@@ -207,6 +207,10 @@ struct SliceSections {
 }
 
 impl Transform for SliceSections {
+    fn key_in<'k>(&self, stored: &'k [u8]) -> Option<&'k [u8]> {
+        split_number(stored).map(|(_, key)| key)
+    }
+
     fn put(&mut self, into: &mut KeyedSection, key: &[u8], value: &[u8]) -> Result {
         let (group, rest) = split_group(key);
         let Some((number, key)) = split_number(rest) else {

@@ -87,7 +87,12 @@ fn check_saved(section: KeyedSection, then: &Model, unfired: i64) {
             }
         }
         StateData::Files(files) => {
-            let files = RestoredFiles { images: vec![files], groups: 0..GROUPS, origin: None };
+            let files = RestoredFiles {
+                images: vec![files],
+                groups: 0..GROUPS,
+                key_groups: GROUPS,
+                origin: None,
+            };
             let fired = again.load_files(&files).expect("loads");
             assert!(fired.values().all(|fired| *fired == unfired));
         }

@@ -1,8 +1,7 @@
 //! Compares the state of a checkpoint with the operators of a program, and names everything that would be lost.
 
-use crate::checkpoints::checkpointing::Checkpointing;
+use crate::checkpoints::checkpointing::{Checkpointing, Restored};
 use crate::monitoring::job_stats::job_stats;
-use crate::network::protocol::RestoredFrom;
 use std::rc::Rc;
 use std::sync::Arc;
 use tidegate_engine::build::BuildContext;
@@ -23,7 +22,7 @@ pub(super) fn check(
     checkpointing: &Checkpointing,
     id: CheckpointId,
     location: &str,
-) -> Result<RestoredFrom> {
+) -> Result<Restored> {
     let (metadata, restored) = checkpointing.read_for_rehearsal(id).map_err(|error| {
         Error::user(format_args!(
             "could not read the job's checkpoint {location}: {error}; give the new program the same --checkpoint-dir"
@@ -32,7 +31,7 @@ pub(super) fn check(
 
     let problems = losses(job, &metadata, &restored.job, checkpointing.allow_non_restored_state);
     if problems.is_empty() {
-        return Ok(restored.from);
+        return Ok(restored);
     }
     Err(Error::user(format_args!(
         "the new program would lose state:\n  - {}",

@@ -14,13 +14,16 @@ use std::time::{Duration, Instant};
 use tidegate_engine::checkpoint::storage::checkpoint_folder;
 use tidegate_engine::checkpoint::{CheckpointId, Rehearsal};
 use tokio::sync::oneshot;
-use tokio::time::{sleep, sleep_until, timeout};
+use tokio::time::{sleep, sleep_until};
 
 /// The longest pause, beside twice the time of the base: state that tracks no changes is saved whole again.
 const PAUSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The longest wait for the switch after the pause. Without a majority of JobManagers, the job must keep running.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The time between two checks whether the pause has begun.
+const TRIGGER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The shortest time over which the rate of the sources is measured.
 const RATE_TIME: Duration = Duration::from_secs(1);
@@ -151,11 +154,24 @@ impl Attempts<'_> {
 
     async fn pause(&self, longest: Duration) -> Taken {
         failpoint!("handover::before_pause");
+        let triggered = || self.telemetry.checkpoints.latest().counts.total;
+        let before = triggered();
         let paused = self.request(|coordinator, reply| coordinator.do_send(Pause(longest, reply)));
+
         // The coordinator's own timeout names the slow subtask, but doesn't cover the wait for the JobManagers.
-        let paused = timeout(longest + SWITCH_TIMEOUT, paused).await;
+        let is_late = async {
+            // Records still flow while an earlier checkpoint is pending, however long its upload takes.
+            while triggered() == before {
+                sleep(TRIGGER_POLL_INTERVAL).await;
+            }
+            sleep(longest + SWITCH_TIMEOUT).await;
+        };
+        let paused = tokio::select! {
+            paused = paused => paused,
+            () = is_late => Err("its checkpoint was not recorded in time".to_owned()),
+        };
         failpoint!("handover::after_pause");
-        paused.unwrap_or_else(|_| Err("its checkpoint was not recorded in time".to_owned()))
+        paused
     }
 
     /// Requests a checkpoint from the coordinator of the running attempt, and waits for it.

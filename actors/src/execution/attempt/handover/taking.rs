@@ -3,11 +3,10 @@
 use super::catch_up::CatchUp;
 use super::check::check;
 use super::trial::Trial;
-use crate::checkpoints::checkpointing::Checkpointing;
+use crate::checkpoints::checkpointing::{Checkpointing, Restored};
 use crate::checkpoints::handover::{HandoverOptions, HandoverOrder, HandoverStep};
 use crate::execution::attempt::Attempts;
 use crate::execution::supervisor::{Outcome, Supervisor};
-use crate::network::protocol::RestoredFrom;
 use crate::protocol::Cancel;
 use crate::remote::{AttemptPlan, Receivers, Workers};
 use crate::subtask::addresses::SubtaskAddresses;
@@ -45,8 +44,12 @@ impl Attempts<'_> {
                 break;
             }
 
-            let next = self.prepare_step(&order, checkpointing, workers, &mut catch_up).await?;
-            if let Some(next) = next {
+            let mut next = self.prepare_step(&order, checkpointing, workers, &mut catch_up).await;
+            if next.as_ref().is_err_and(|error| self.must_hash_keys_again(error)) {
+                next = self.prepare_step(&order, checkpointing, workers, &mut catch_up).await;
+            }
+
+            if let Some(next) = next? {
                 // The first round counts from the request for its checkpoint, without the steps before it.
                 if catch_up.rounds == 0 {
                     catch_up = CatchUp::start(Instant::now());
@@ -94,7 +97,7 @@ impl Attempts<'_> {
             Rehearsal::Trial => {
                 let trial = Trial { rate, allows_slower: order.options.allow_slower };
                 let verdict = trial.watch(self.telemetry);
-                self.rehearse(workers, 0, rehearsal, restored, begun, verdict)
+                self.rehearse(workers, rehearsal, restored, begun, verdict)
                     .await
                     .map_err(|error| error.within("the trial run failed: ", ""))?;
                 HandoverStep::Copy(Rehearsal::Preload)
@@ -116,23 +119,16 @@ impl Attempts<'_> {
     }
 
     /// Loads a checkpoint into the tables that the subtasks of the previous round have left.
-    async fn preload(&self, workers: &Workers, round: u32, restored: RestoredFrom) -> Result {
+    async fn preload(&self, workers: &Workers, round: u32, restored: Restored) -> Result {
         match round {
             0 => failpoint!("handover::before_load"),
             _ => failpoint!("handover::before_changes"),
         }
 
         let no_verdict = std::future::pending();
-        self.rehearse(
-            workers,
-            1 + round,
-            Rehearsal::Preload,
-            restored,
-            Begun::default(),
-            no_verdict,
-        )
-        .await
-        .map_err(|error| error.within("could not load the state: ", ""))?;
+        self.rehearse(workers, Rehearsal::Preload, restored, Begun::default(), no_verdict)
+            .await
+            .map_err(|error| error.within("could not load the state: ", ""))?;
         failpoint!("handover::after_load");
         Ok(())
     }
@@ -150,13 +146,12 @@ impl Attempts<'_> {
         }
     }
 
-    /// Runs the subtasks of a rehearsal until they finish, or until `verdict` is ready. Each one has another `serial`.
+    /// Runs the subtasks of a rehearsal until they finish, or until `verdict` is ready.
     async fn rehearse(
         &self,
         workers: &Workers,
-        serial: u32,
         rehearsal: Rehearsal,
-        restored: RestoredFrom,
+        restored: Restored,
         begun: Begun,
         verdict: impl Future<Output = Result>,
     ) -> Result {
@@ -176,8 +171,7 @@ impl Attempts<'_> {
         )
         .start();
 
-        // Rehearsals don't count as attempts, and workers only need to tell them from all others.
-        let number = u32::MAX - 1 - serial;
+        let number = workers.number_rehearsal();
         let plan =
             AttemptPlan { number, restored: Some(restored), begun, rehearsal: Some(rehearsal) };
         let receivers = Receivers::new(number, supervisor.clone(), None, telemetry.clone());

@@ -1,6 +1,7 @@
 //! The RocksDB stores of one subtask: a folder with a database for each state.
 
 use super::Database;
+use crate::state_backend::rocks::local_copies::LocalCopies;
 use crate::state_backend::rocks::resources::SharedResources;
 use std::fs;
 use std::path::PathBuf;
@@ -12,6 +13,7 @@ use tidegate_engine::sync::Mutex;
 /// The databases of one subtask. Deletes its folder when dropped.
 pub struct Backend {
     pub(crate) resources: Arc<SharedResources>,
+    pub(crate) copies: Arc<LocalCopies>,
     /// Name of its folder in that of the process.
     name: String,
     folders: AtomicU64,
@@ -20,8 +22,12 @@ pub struct Backend {
 
 impl Backend {
     /// Creates a backend. Its folder is created with the first database.
-    pub(crate) fn new(resources: Arc<SharedResources>, name: String) -> Self {
-        Backend { resources, name, folders: AtomicU64::new(0), databases: Mutex::default() }
+    pub(crate) fn new(
+        resources: Arc<SharedResources>,
+        copies: Arc<LocalCopies>,
+        name: String,
+    ) -> Self {
+        Backend { resources, copies, name, folders: AtomicU64::new(0), databases: Mutex::default() }
     }
 
     /// Returns the path of a new folder in this backend; the caller creates it.

@@ -172,11 +172,9 @@ fn a_checkpoint_uploads_only_what_changed_since_the_previous_one() {
     assert!(bytes * 33 < all_bytes, "{bytes} of {all_bytes}");
     assert!(files(&second).index.files.len() > files(&first).index.files.len());
     spill.notify_checkpoint(Notice::Aborted { id: CheckpointId(2) });
-    // Checkpoint 2 was aborted, so later checkpoints can't refer to its files.
+    // The files of checkpoint 2 outlive it.
     let (third, bytes) = save(&mut table, 3, 1, &storage, turn);
-    assert!(bytes * 33 < all_bytes && bytes > 0, "{bytes} of {all_bytes}");
-    let since: Vec<u64> = files(&third).index.files.iter().map(|f| f.since.0).collect();
-    assert!(since.iter().all(|id| *id == 1 || *id == 3), "{since:?}");
+    assert_eq!((bytes, &files(&third).index.files), (0, &files(&second).index.files));
 
     // A new attempt refers to the files of its checkpoint only if they belong to the same job.
     for same_job in [true, false] {
@@ -297,13 +295,22 @@ fn a_damaged_or_missing_file_is_named_and_the_failed_restore_leaves_nothing_behi
         error.to_string()
     };
     storage.damage(&path, |bytes| bytes[10] ^= 1);
+    // The process still has a copy.
+    restored(&state, &job, 1);
+
+    // Now the copy on the disk is damaged too, and must not be trusted after the failure of that attempt.
+    let process = std::fs::read_dir(folder.path()).expect("lists").next();
+    let process = process.expect("a folder").expect("lists").path();
+    for entry in std::fs::read_dir(&process).expect("lists").flatten() {
+        if entry.file_name().to_string_lossy().starts_with("copy-") {
+            std::fs::write(entry.path(), "damaged").expect("writes");
+        }
+    }
     let message = failure();
     assert!(message.contains(&path) && message.contains("damaged"), "{message}");
     storage.delete(&path).expect("deletes");
     let message = failure();
     assert!(message.contains(&path) && message.contains("missing"), "{message}");
-    let process = std::fs::read_dir(folder.path()).expect("lists").next();
-    let process = process.expect("a folder").expect("lists").path();
     let left = std::fs::read_dir(process).expect("lists").flatten();
     let left = left.filter(|entry| entry.path().is_dir()).count();
     assert_eq!(left, 1, "the folder of the first table");

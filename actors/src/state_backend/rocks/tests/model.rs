@@ -156,7 +156,12 @@ impl Checked {
         new.model = then.clone();
         new.model.retain(|key, _| groups.contains(&key[1].into()));
         let origin = FilesOrigin { storage: self.storage.clone(), is_same_job: true };
-        let files = RestoredFiles { images: vec![image], groups, origin: Some(&origin) };
+        let files = RestoredFiles {
+            images: vec![image],
+            groups,
+            key_groups: GROUPS,
+            origin: Some(&origin),
+        };
         new.store.import(&files).expect("imports");
         new
     }

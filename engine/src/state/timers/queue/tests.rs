@@ -48,7 +48,8 @@ fn loaded(section: KeyedSection) -> [TimerQueue<u16>; 2] {
             // One half of the key groups each, so that both must leave out the timers of the other.
             let half = |files: &IncrementalSnapshot, groups| {
                 let mut half = queue(100, true);
-                let files = RestoredFiles { images: vec![files], groups, origin: None };
+                let files =
+                    RestoredFiles { images: vec![files], groups, key_groups: GROUPS, origin: None };
                 half.load_files(&files).expect("loads");
                 half
             };

@@ -99,6 +99,10 @@ impl SpilledTimers {
 pub(crate) struct TimerFormat;
 
 impl Transform for TimerFormat {
+    fn key_in<'k>(&self, stored: &'k [u8]) -> Option<&'k [u8]> {
+        split_number(stored).map(|(_, key)| key)
+    }
+
     fn put(&mut self, into: &mut KeyedSection, key: &[u8], number: &[u8]) -> Result {
         let (group, rest) = split_group(key);
         if let Some((at, key)) = split_number(rest) {

@@ -1,0 +1,108 @@
+//! Cuts the part that one process needs out of a restored job.
+
+use super::RestoredJob;
+use crate::checkpoint::incremental::IncrementalSnapshot;
+use crate::checkpoint::snapshot::{OperatorSnapshot, StateData, StateKind, StateSnapshot};
+use std::collections::HashMap;
+use std::ops::Range;
+
+/// The part of an operator that runs in one process.
+pub(crate) struct OperatorShare {
+    /// The key groups of its subtasks there, among `of`.
+    pub groups: Range<u32>,
+    pub of: u32,
+}
+
+impl RestoredJob {
+    /// Returns the job without the data that these operators' subtasks don't read. All states stay, also empty ones: their
+    /// presence has a meaning. Returns `None` if the rest has more than `max_bytes` in memory.
+    pub(crate) fn reduced_to(
+        &self,
+        shares: &HashMap<String, OperatorShare>,
+        max_bytes: u64,
+    ) -> Option<RestoredJob> {
+        let mut budget = max_bytes;
+        let mut operators = HashMap::new();
+        for (uid, images) in &self.operators {
+            let Some(share) = shares.get(uid) else {
+                continue;
+            };
+
+            let mut reduced = Vec::with_capacity(images.len());
+            for (number, image) in images.iter().enumerate() {
+                let saved = image.max_parallelism;
+                let groups = self.placement.saved_groups(share.groups.clone(), share.of, saved);
+                let needs = Needs { groups, is_first: number == 0 };
+                reduced.push(needs.of_image(image, &mut budget)?);
+            }
+            operators.insert(uid.clone(), reduced);
+        }
+
+        Some(RestoredJob {
+            operators,
+            memory: self.memory.clone(),
+            origin: self.origin.clone(),
+            parameters: self.parameters.clone(),
+            older: self.older.clone(),
+            ..*self
+        })
+    }
+}
+
+/// The parts that a process needs of the snapshot of one old subtask.
+struct Needs {
+    /// The saved key groups.
+    groups: Range<u32>,
+    /// `true` for the first old subtask, whose broadcast state stands for that of all.
+    is_first: bool,
+}
+
+impl Needs {
+    fn of_image(&self, image: &OperatorSnapshot, budget: &mut u64) -> Option<OperatorSnapshot> {
+        let states = image.states.iter().map(|state| {
+            Some(StateSnapshot {
+                name: state.name.clone(),
+                kind: state.kind,
+                key_type: state.key_type.clone(),
+                value_type: state.value_type.clone(),
+                data: self.of_state(state, budget)?,
+            })
+        });
+        Some(OperatorSnapshot {
+            uid: image.uid.clone(),
+            name: image.name.clone(),
+            states: states.collect::<Option<_>>()?,
+            ..*image
+        })
+    }
+
+    fn of_state(&self, state: &StateSnapshot, budget: &mut u64) -> Option<StateData> {
+        // Before the copy, which may be large.
+        let mut spend = |bytes: u64| budget.checked_sub(bytes).map(|left| *budget = left);
+
+        Some(match &state.data {
+            StateData::Groups(all) => {
+                let needed = all.iter().filter(|saved| self.groups.contains(&saved.group));
+                spend(needed.clone().map(|saved| saved.bytes.len() as u64).sum())?;
+                StateData::Groups(needed.cloned().collect())
+            }
+            StateData::Stored(stored) => StateData::Stored(stored.within(&self.groups)),
+            StateData::Files(files)
+                if state.kind == StateKind::Keyed && !files.index.has_any(&self.groups) =>
+            {
+                StateData::Files(IncrementalSnapshot::default())
+            }
+            StateData::Files(files) => {
+                spend(files.manifest.len() as u64)?;
+                state.data.clone()
+            }
+            StateData::Elements(_) if state.kind == StateKind::Broadcast && !self.is_first => {
+                StateData::Elements(Vec::new())
+            }
+            StateData::Elements(_) | StateData::Streamed(_) => {
+                spend(state.data.bytes())?;
+                state.data.clone()
+            }
+        })
+    }
+}
