@@ -111,6 +111,10 @@ impl ChannelSettings {
     /// few, so that in-flight data grows with the number of subtasks and not with its square. A batch is at most a
     /// quarter of a channel's credits: smaller ones would cost more messages, larger ones more turns without room.
     pub fn shared_by(self, channels: u32) -> Self {
+        if !self.is_paced() {
+            return self;
+        }
+
         // Between processes, the many credits of each channel would add up to minutes of work for a consumer that slows down.
         let initial = self.initial_credits.min(constants::DEFAULT_CHANNEL_CREDITS);
         let initial = initial.max(share(self.initial_credits, channels));
@@ -137,7 +141,7 @@ impl ChannelSettings {
 
 /// Returns the part of one channel if `channels` share the `credits` of a few.
 fn share(credits: u32, channels: u32) -> u32 {
-    // In 64 bits, because an unbounded channel has `u32::MAX` credits.
+    // In 64 bits, because a user may set any number.
     let all = u64::from(credits) * u64::from(CHANNELS_UNSHARED);
     (all / u64::from(channels.max(CHANNELS_UNSHARED))) as u32
 }

@@ -40,7 +40,9 @@ fn main() -> Result<()> {
         let bytes = if n % 1_000 == 999 { longest } else { 400 };
         (n, n.to_string() + &"x".repeat(bytes))
     };
-    let env = StreamEnv::new(arguments.env);
+    let mut env = StreamEnv::new(arguments.env);
+    // Credits would stop the senders long before the memory of the network is full.
+    env.settings_mut().channels.max_credits = u32::MAX;
     let numbers = env
         .source("texts", Generator::new(arguments.records, text))
         .key_by(move |(n, _)| n % keys)
