@@ -6,13 +6,14 @@ use super::file;
 use super::index::SubtaskIndex;
 use super::metadata::{CheckpointMetadata, SubtaskFile};
 use super::restore::RestoredJob;
-use super::snapshot::{StateData, TaskStateSnapshot};
+use super::snapshot::{StateData, StateKind, TaskStateSnapshot};
 use super::stopped::{self, Located, Stopped};
 use super::storage::{
     CheckpointStorage, METADATA, checkpoint_folder, checkpoints, join, read_metadata,
 };
 use super::stream;
 use super::transfers::transfer_all;
+use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -64,7 +65,7 @@ pub fn load(
     storage: &dyn CheckpointStorage,
     which: CheckpointSelector<'_>,
 ) -> Result<Loaded, CheckpointError> {
-    load_with(storage, which, read_snapshot, 0)
+    load_with(storage, which, Reading::Whole, 0)
 }
 
 /// Verifies every byte of the subtasks' files like [`load`], but leaves keyed state in the storage unless it is small.
@@ -72,7 +73,7 @@ pub fn load_verified(
     storage: &dyn CheckpointStorage,
     which: CheckpointSelector<'_>,
 ) -> Result<Loaded, CheckpointError> {
-    load_with(storage, which, stream::read_large, MAX_SMALL_FILES_BYTES)
+    load_with(storage, which, Reading::VerifiedFiles, MAX_SMALL_FILES_BYTES)
 }
 
 /// Reads a checkpoint without its keyed state, unless that is small, and verifies the other parts of its files. Subtasks read
@@ -81,7 +82,7 @@ pub fn load_by_key_group(
     storage: &dyn CheckpointStorage,
     which: CheckpointSelector<'_>,
 ) -> Result<Loaded, CheckpointError> {
-    load_with(storage, which, stream::read_without_keys, MAX_SMALL_FILES_BYTES)
+    load_with(storage, which, Reading::VerifiedFrames, MAX_SMALL_FILES_BYTES)
 }
 
 /// Reads a checkpoint like [`load_by_key_group`], but reads nothing only to verify it.
@@ -89,26 +90,78 @@ pub fn load_index(
     storage: &dyn CheckpointStorage,
     which: CheckpointSelector<'_>,
 ) -> Result<Loaded, CheckpointError> {
-    load_with(storage, which, stream::read_index, 0)
+    load_with(storage, which, Reading::Index, 0)
 }
 
-type ReadSnapshot =
-    fn(&dyn CheckpointStorage, &str, &SubtaskFile) -> Result<TaskStateSnapshot, CheckpointError>;
+/// The way in which a subtask's file is read. All but `Whole` leave keyed state and repeated broadcast state in the storage.
+#[derive(Clone, Copy)]
+enum Reading {
+    Whole,
+    /// Verifies every byte.
+    VerifiedFiles,
+    /// Verifies the bytes before and after the sections.
+    VerifiedFrames,
+    /// Trusts the index in the metadata.
+    Index,
+}
 
-/// Reads small files whole, up to `small_bytes` in all, and the others with `read`.
+impl Reading {
+    fn read(
+        self,
+        storage: &dyn CheckpointStorage,
+        folder: &str,
+        subtask: &SubtaskFile,
+        broadcasts: &Broadcasts<'_>,
+    ) -> Result<TaskStateSnapshot, CheckpointError> {
+        match self {
+            Reading::Whole => return read_snapshot(storage, folder, subtask),
+            Reading::VerifiedFiles => stream::verify_large(storage, folder, subtask)?,
+            Reading::VerifiedFrames => stream::verify_frame(storage, folder, subtask)?,
+            Reading::Index => {}
+        }
+
+        stream::read_index_except(storage, folder, subtask, |uid, state| {
+            broadcasts.is_repeated(uid, &state.name, subtask.index.subtask)
+        })
+    }
+}
+
+/// The first subtask that has saved each broadcast state, by uid and name. A restore uses only its copy.
+struct Broadcasts<'a>(HashMap<(&'a str, &'a str), u32>);
+
+impl<'a> Broadcasts<'a> {
+    fn of(metadata: &'a CheckpointMetadata) -> Self {
+        let mut firsts = HashMap::new();
+        for file in &metadata.subtasks {
+            let states = stream::states_of(file);
+            for (uid, state) in states.filter(|(_, state)| state.kind == StateKind::Broadcast) {
+                let first = firsts.entry((uid, &*state.name)).or_insert(u32::MAX);
+                *first = file.index.subtask.min(*first);
+            }
+        }
+        Broadcasts(firsts)
+    }
+
+    fn is_repeated(&self, uid: &str, state: &str, subtask: u32) -> bool {
+        self.0.get(&(uid, state)).is_some_and(|first| *first < subtask)
+    }
+}
+
+/// Reads small files whole, up to `small_bytes` in all, and the others in the given way.
 fn load_with(
     storage: &dyn CheckpointStorage,
     which: CheckpointSelector<'_>,
-    read: ReadSnapshot,
+    reading: Reading,
     small_bytes: u64,
 ) -> Result<Loaded, CheckpointError> {
     let folder = which.folder();
     let metadata = read_metadata(storage, &folder)?;
+    let broadcasts = Broadcasts::of(&metadata);
 
     let small = SMALL_FILE_BYTES.min(small_bytes / metadata.subtasks.len().max(1) as u64);
     let images = transfer_all(storage, &metadata.subtasks, usize::MAX, |subtask| {
-        let read = if subtask.file.length <= small { read_snapshot } else { read };
-        let mut image = read(storage, &folder, subtask)?;
+        let reading = if subtask.file.length <= small { Reading::Whole } else { reading };
+        let mut image = reading.read(storage, &folder, subtask, &broadcasts)?;
         if let Some(base) = &metadata.base {
             base.complete(storage, subtask, &mut image)?;
         }

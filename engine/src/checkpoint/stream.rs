@@ -7,7 +7,7 @@
 use super::checksum::Checksum;
 use super::error::CheckpointError;
 use super::file::{self, Trailer};
-use super::index::{DataIndex, GroupIndex, Section};
+use super::index::{DataIndex, GroupIndex, Section, StateIndex};
 use super::keyed::KeyedSection;
 use super::metadata::SubtaskFile;
 use super::sections::SectionReader;
@@ -138,6 +138,16 @@ pub fn read_large(
     folder: &str,
     subtask: &SubtaskFile,
 ) -> Result<TaskStateSnapshot, CheckpointError> {
+    verify_large(storage, folder, subtask)?;
+    read_index(storage, folder, subtask)
+}
+
+/// Verifies every byte of a subtask's file, piece by piece.
+pub(super) fn verify_large(
+    storage: &dyn CheckpointStorage,
+    folder: &str,
+    subtask: &SubtaskFile,
+) -> Result<(), CheckpointError> {
     let path = join(folder, &subtask.file.path);
     let (header, tail) = read_frame(storage, &path, subtask)?;
 
@@ -158,18 +168,16 @@ pub fn read_large(
         let reason = "its parts are not those that were written";
         return Err(CheckpointError::damaged(&storage.location(&path), "the whole file", reason));
     }
-
-    read_index(storage, folder, subtask)
+    Ok(())
 }
 
-/// Reads the file of a subtask without its keyed state, and verifies its other parts.
-pub(super) fn read_without_keys(
+/// Verifies the parts of a subtask's file that lie outside of its sections.
+pub(super) fn verify_frame(
     storage: &dyn CheckpointStorage,
     folder: &str,
     subtask: &SubtaskFile,
-) -> Result<TaskStateSnapshot, CheckpointError> {
-    read_frame(storage, &join(folder, &subtask.file.path), subtask)?;
-    read_index(storage, folder, subtask)
+) -> Result<(), CheckpointError> {
+    read_frame(storage, &join(folder, &subtask.file.path), subtask).map(drop)
 }
 
 /// Returns the bytes before and after the sections of a file. Fails unless they are those that the metadata describes.
@@ -210,21 +218,41 @@ pub fn read_index(
     folder: &str,
     subtask: &SubtaskFile,
 ) -> Result<TaskStateSnapshot, CheckpointError> {
+    read_index_except(storage, folder, subtask, |_, _| false)
+}
+
+/// Reads a file like [`read_index`], but leaves some states without keys empty. `is_skipped` gets their operator's uid.
+pub(super) fn read_index_except(
+    storage: &dyn CheckpointStorage,
+    folder: &str,
+    subtask: &SubtaskFile,
+    is_skipped: impl Fn(&str, &StateIndex) -> bool,
+) -> Result<TaskStateSnapshot, CheckpointError> {
     let path = join(folder, &subtask.file.path);
     let location = storage.location(&path);
 
-    let states = subtask.index.operators.iter().flat_map(|operator| &operator.states);
-    let others = states.filter(|state| !matches!(state.data, DataIndex::Groups(_)));
-    let sections: Vec<Section> = others.flat_map(|state| state.data.sections()).collect();
+    let sections: Vec<Section> = states_of(subtask)
+        .filter(|(uid, state)| {
+            !matches!(state.data, DataIndex::Groups(_)) && !is_skipped(uid, state)
+        })
+        .flat_map(|(_, state)| state.data.sections())
+        .collect();
     let mut reader = SectionReader::new(storage, &path, &sections);
 
-    subtask.index.clone().into_image(|_, state| match &state.data {
+    subtask.index.clone().into_image(|uid, state| match &state.data {
         DataIndex::Groups(groups) => {
             Ok(StateData::Stored(StoredGroups { path: path.clone(), groups: groups.clone() }))
         }
+        _ if is_skipped(uid, state) => Ok(StateData::Elements(Vec::new())),
         // Each of these has one section.
         other => file::read_other(&location, reader.next()?.unwrap_or_default(), other),
     })
+}
+
+/// Iterates over the states in a subtask's file, each with the uid of its operator.
+pub(super) fn states_of(subtask: &SubtaskFile) -> impl Iterator<Item = (&str, &StateIndex)> {
+    let operators = subtask.index.operators.iter();
+    operators.flat_map(|operator| operator.states.iter().map(|state| (&*operator.uid, state)))
 }
 
 #[cfg(test)]

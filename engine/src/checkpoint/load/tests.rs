@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::checkpoint::prefix_storage::PrefixStorage;
-use crate::checkpoint::restore::RestoredGroup;
+use crate::checkpoint::restore::{OperatorShare, RestoredGroup};
 use crate::checkpoint::snapshot::{KeyGroupSnapshot, OperatorSnapshot, StateKind, StateSnapshot};
 use crate::checkpoint::writer::write_snapshot_to;
 use crate::checkpoint::{Barrier, FilesOrigin, Timing, publish, publish_to, write_image};
@@ -206,7 +206,7 @@ fn load_as_if_large(
     storage: &dyn CheckpointStorage,
     which: CheckpointSelector<'_>,
 ) -> Result<Loaded, CheckpointError> {
-    load_with(storage, which, stream::read_without_keys, 0)
+    load_with(storage, which, Reading::VerifiedFrames, 0)
 }
 
 /// Restores two subtasks from the newest checkpoint. Returns the errors, each with the name of the one that has found it.
@@ -246,4 +246,36 @@ fn each_byte_is_verified_by_one_reader_and_key_groups_by_their_owner() {
         storage.damage(&path, |bytes| bytes[offset] ^= 4);
     }
     assert_eq!([found["subtask 0"], found["subtask 1"], found["master"]], [20, 20, length - 40]);
+}
+
+#[test]
+fn only_the_first_copy_of_broadcast_state_is_read() {
+    let storage = MemoryStorage::default();
+    let id = CheckpointId(1);
+    let mut metadata = CheckpointMetadata::new(id, BarrierKind::Checkpoint, "job");
+    for subtask in [2, 1, 0] {
+        let mut image = image(1, subtask);
+        let states = &mut image.operators[0].states;
+        let rules = StateSnapshot {
+            name: "rules".to_owned(),
+            kind: StateKind::Broadcast,
+            data: StateData::Elements(vec![vec![7; 100]]),
+            ..states[0].clone()
+        };
+        // The first subtask need not have declared it.
+        if subtask > 0 {
+            states.insert(0, rules);
+        }
+        metadata.subtasks.push(write_image(&storage, id, &image).expect("writes"));
+    }
+    publish(&storage, &metadata).expect("publishes");
+
+    let job = load_as_if_large(&storage, CheckpointSelector::Id(id)).expect("loads").job;
+    assert_eq!(job.all_elements("source", "rules").len(), 1);
+    assert_eq!(job.all_elements("source", "splits"), [[0], [1], [2]]);
+
+    let shares = HashMap::from([("source".to_owned(), OperatorShare { groups: 0..1, of: 128 })]);
+    let share = job.reduced_to(&shares, 1_000).expect("it is small");
+    let mut last = share.operator("source", 2, 3, 128).expect("it fits").expect("it was saved");
+    assert_eq!(last.elements("rules", StateKind::Broadcast, "u8").expect("it fits"), [[7; 100]]);
 }

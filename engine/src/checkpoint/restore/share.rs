@@ -3,7 +3,7 @@
 use super::RestoredJob;
 use crate::checkpoint::incremental::IncrementalSnapshot;
 use crate::checkpoint::snapshot::{OperatorSnapshot, StateData, StateKind, StateSnapshot};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 
 /// The part of an operator that runs in one process.
@@ -29,11 +29,15 @@ impl RestoredJob {
             };
 
             let mut reduced = Vec::with_capacity(images.len());
-            for (number, image) in images.iter().enumerate() {
+            let mut broadcasts = HashSet::new();
+            for image in images {
                 let saved = image.max_parallelism;
                 let groups = self.placement.saved_groups(share.groups.clone(), share.of, saved);
-                let needs = Needs { groups, is_first: number == 0 };
+                let needs = Needs { groups, broadcasts: &broadcasts };
                 reduced.push(needs.of_image(image, &mut budget)?);
+
+                let kept = image.states.iter().filter(|state| state.kind == StateKind::Broadcast);
+                broadcasts.extend(kept.map(|state| state.name.as_str()));
             }
             operators.insert(uid.clone(), reduced);
         }
@@ -50,14 +54,14 @@ impl RestoredJob {
 }
 
 /// The parts that a process needs of the snapshot of one old subtask.
-struct Needs {
+struct Needs<'a> {
     /// The saved key groups.
     groups: Range<u32>,
-    /// `true` for the first old subtask, whose broadcast state stands for that of all.
-    is_first: bool,
+    /// The broadcast states that an earlier subtask has, too. Its copy stands for all.
+    broadcasts: &'a HashSet<&'a str>,
 }
 
-impl Needs {
+impl Needs<'_> {
     fn of_image(&self, image: &OperatorSnapshot, budget: &mut u64) -> Option<OperatorSnapshot> {
         let states = image.states.iter().map(|state| {
             Some(StateSnapshot {
@@ -96,7 +100,7 @@ impl Needs {
                 spend(files.manifest.len() as u64)?;
                 state.data.clone()
             }
-            StateData::Elements(_) if state.kind == StateKind::Broadcast && !self.is_first => {
+            StateData::Elements(_) if self.broadcasts.contains(state.name.as_str()) => {
                 StateData::Elements(Vec::new())
             }
             StateData::Elements(_) | StateData::Streamed(_) => {

@@ -78,7 +78,10 @@ impl StorageRegistry {
 
 impl CheckpointRegistry for StorageRegistry {
     fn record(&self, folder: &str, metadata: &CheckpointMetadata) -> Result<(), CheckpointError> {
-        publish_to(&*self.storage, folder, metadata)
+        publish_to(&*self.storage, folder, metadata)?;
+        // The metadata of a wide job has megabytes, and need not be read back. The listing tells its time.
+        self.known.lock().insert(folder.to_owned(), Recorded::of(folder, metadata, Timestamp::MIN));
+        Ok(())
     }
 
     fn recorded(&self) -> Result<Vec<Recorded>, CheckpointError> {
@@ -93,7 +96,7 @@ impl CheckpointRegistry for StorageRegistry {
             }
 
             let recorded = match known.remove(&listed.folder) {
-                Some(recorded) => recorded,
+                Some(recorded) => Recorded { completed: listed.modified, ..recorded },
                 None => match read_metadata(&*self.storage, &listed.folder) {
                     // It was deleted after the listing.
                     Err(CheckpointError::Missing { .. }) => continue,
@@ -103,8 +106,10 @@ impl CheckpointRegistry for StorageRegistry {
             all.push(recorded);
         }
 
-        // Checkpoints that were deleted meanwhile are not listed, so they leave the map here.
-        *known = all.iter().map(|recorded| (recorded.folder.clone(), recorded.clone())).collect();
+        // Checkpoints that were deleted meanwhile leave the map here. Those that were published after the listing stay.
+        let newest = all.iter().map(|recorded| recorded.id).max();
+        known.retain(|_, recorded| Some(recorded.id) > newest);
+        known.extend(all.iter().map(|recorded| (recorded.folder.clone(), recorded.clone())));
         Ok(all)
     }
 
