@@ -141,11 +141,18 @@ impl<'a> Window<'a> {
         Some(Window { before: &attempt[first], intervals: &attempt[first + 1..] })
     }
 
-    /// Returns the latest obstacle, if the diagnosis has found one in most intervals.
+    /// Returns the latest obstacle, if the diagnosis has found one in most intervals, or in all recent ones. Those
+    /// decide on the backlog, which the obstacle may have caused.
     fn obstacle(&self) -> Option<String> {
         let mut found = self.intervals.iter().filter_map(|figures| figures.obstacle.as_ref());
-        let is_lasting = 2 * found.clone().count() > self.intervals.len();
+        let is_lasting = 2 * found.clone().count() > self.intervals.len()
+            || self.recent().all(|figures| figures.obstacle.is_some());
         if is_lasting { found.next_back().cloned() } else { None }
+    }
+
+    /// Iterates over the last third of the intervals.
+    fn recent(&self) -> impl Iterator<Item = &Arc<JobFigures>> {
+        self.intervals.iter().rev().take(self.intervals.len().div_ceil(3))
     }
 
     fn latest(&self) -> &JobFigures {
@@ -179,8 +186,7 @@ impl<'a> Window<'a> {
 
     /// Returns the backlog of a source that has lasted. Records that arrive in bursts don't count.
     fn backlog(&self, source: usize) -> Option<u64> {
-        let recent = self.intervals.iter().rev().take(self.intervals.len().div_ceil(3));
-        recent.filter_map(|figures| figures.vertices.get(source)?.overdue()).min()
+        self.recent().filter_map(|figures| figures.vertices.get(source)?.overdue()).min()
     }
 }
 

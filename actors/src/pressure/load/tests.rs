@@ -106,7 +106,7 @@ fn a_restart_within_the_window_leaves_no_load() {
 }
 
 #[test]
-fn an_obstacle_counts_if_most_intervals_have_it() {
+fn an_obstacle_counts_if_most_intervals_or_the_last_third_have_it() {
     let from = |first| {
         load(2, |second, figures| {
             figures.obstacle = (second >= first).then(|| "A hot key.".to_owned())
@@ -115,6 +115,7 @@ fn an_obstacle_counts_if_most_intervals_have_it() {
         .obstacle
     };
     assert_eq!(from(20).as_deref(), Some("A hot key."));
+    assert_eq!(from(30).as_deref(), Some("A hot key."));
     assert_eq!(from(35), None);
 }
 
