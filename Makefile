@@ -3,7 +3,7 @@
 # Builds with all features go to a cache outside the checkout, so that a fresh clone need not compile RocksDB again.
 # `make demo` and `cargo` by hand share ./target instead. A CARGO_TARGET_DIR of your own wins everywhere.
 CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)
-ALL_FEATURES := install install-sql sql-programs test-sql sql-suites bench-sql manual pictures check test test-slow doc-examples sim valgrind chaos chaos-jobs chaos-kafka chaos-cluster chaos-life chaos-lakes chaos-changes demo-changes bench-changes demo-lake parquet-files bench-parquet backlog failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-real bench-flink bench-workers worker-memory growth handover-gap autoscale lint docs format clippy page tests house-rules deny advisories package semver upgrade-test dist dist-check dist-test
+ALL_FEATURES := install install-sql sql-programs test-sql sql-suites bench-sql manual pictures check test test-slow doc-examples sim valgrind chaos chaos-jobs chaos-kafka chaos-cluster chaos-life chaos-lakes chaos-changes demo-changes bench-changes demo-lake parquet-files bench-parquet backlog failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-real bench-flink bench-workers worker-memory growth growth-cluster handover-gap autoscale lint docs format clippy page tests house-rules deny advisories package semver upgrade-test dist dist-check dist-test
 $(ALL_FEATURES): export CARGO_TARGET_DIR := $(or $(CARGO_TARGET_DIR),$(CACHE)/tidegate/target)
 
 # RocksDB is linked as its project has compiled it, where that can be had; otherwise cargo compiles it.
@@ -230,8 +230,13 @@ worker-memory: setup ## Run ten workers behind a slow receiver for MINUTES=n, an
 	TIDEGATE_BUDGET_WORKERS=10 TIDEGATE_BUDGET_SECONDS=$$((60 * $(or $(MINUTES),10))) cargo test $(FAST) --test recovery -- --nocapture stay_within_their_memory
 
 growth: setup ## Count the bytes, requests, threads and memory of a job, at one size and at ten times its width, state and age
-	cargo build $(ALL) --example accounts
-	@TIDEGATE_GROWTH=1 cargo test $(ALL) --test recovery -- --nocapture --quiet --test-threads 1 growth::
+	program=$$(.ci/example accounts full) && TIDEGATE_GROWTH=$$program \
+	  cargo test $(ALL) --test recovery -- --include-ignored --nocapture --quiet --test-threads 1 growth::
+
+growth-cluster: setup ## Change a job on 50 TaskManagers and one with MEGABYTES=n of state, and age one by CHECKPOINTS=n; or only CASE=a_wide, a_large or age
+	cargo build $(ALL) --bins
+	program=$$(.ci/example accounts full) && TIDEGATE_GROWTH=$$program TIDEGATE_GROWTH_MEGABYTES='$(MEGABYTES)' TIDEGATE_GROWTH_CHECKPOINTS='$(CHECKPOINTS)' \
+	  cargo test $(ALL) --test cluster -- --ignored --nocapture --quiet --test-threads 1 growth::$(CASE)
 
 backlog: setup ## Copy MEGABYTES=n from Kafka to PostgreSQL and Kafka on a TaskManager with 300 MB; a restart is an error
 	cargo build $(ALL) --bins --example backlog

@@ -27,6 +27,9 @@ struct Rounds {
     /// File with the number of rounds that may be read so far. With a full stop after it, the job then ends
     #[arg(long)]
     rounds: PathBuf,
+    /// Fail once whenever this file appears
+    #[arg(long)]
+    fail_on: Option<PathBuf>,
 }
 
 #[derive(Parser)]
@@ -94,6 +97,10 @@ impl SourceReader for Lanes {
                 *next += LANES;
             }
             return Ok(Poll::Read(count as usize));
+        }
+
+        if self.source.fail_on.as_ref().is_some_and(|file| std::fs::remove_file(file).is_ok()) {
+            return Err(Error::external("the job was told to fail"));
         }
 
         let rounds = std::fs::read_to_string(&self.source.rounds).unwrap_or_default();

@@ -13,6 +13,7 @@ mod flights;
 mod flink_api;
 mod gaps;
 mod graphs;
+mod growth;
 mod handovers;
 mod hangs;
 mod kubernetes;

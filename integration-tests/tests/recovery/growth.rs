@@ -3,16 +3,12 @@
 mod hot_key;
 mod job;
 
+use integration_tests::growth::is_long;
 use integration_tests::until;
 use job::{Backend, Job, Size};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const SMALL: Size = Size { parallelism: 6, workers: 3, accounts: 40_000 };
-
-/// Returns `true` if the long form runs.
-fn is_long() -> bool {
-    std::env::var_os("TIDEGATE_GROWTH").is_some()
-}
 
 fn sizes() -> Vec<Size> {
     let wide = Size { parallelism: 60, workers: 30, accounts: 40_000 };
@@ -158,4 +154,24 @@ fn old_checkpoints_are_deleted_with_a_few_requests_at_any_width_and_age() {
         );
         assert!(deletions <= 2 * taken + 2);
     }
+}
+
+#[test]
+#[ignore = "it measures times: make growth"]
+fn measure_a_wide_job_with_little_state() {
+    let mut job =
+        Job::new(Backend::Memory, Size { parallelism: 128, workers: 2, accounts: 10_000 });
+    job.let_checkpoints_expire();
+    job.fill(&[]);
+
+    let mut longest = Duration::ZERO;
+    for _ in 0..20 {
+        let (last, began) = (job.newest(), Instant::now());
+        until("it takes a checkpoint", || job.newest() > last);
+        longest = longest.max(began.elapsed());
+    }
+    println!("growth: a checkpoint each second, {}: longest gap {longest:.1?}", job.size);
+
+    job.resume("failure", &[]);
+    job.finish(&[]);
 }

@@ -1,5 +1,6 @@
 //! The records that wait for a slow subtask, behind a backlog in which every other record has its key.
 
+use integration_tests::growth::is_long;
 use integration_tests::until;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -12,7 +13,7 @@ const WORK: Duration = Duration::from_micros(200);
 
 #[test]
 fn few_records_wait_for_a_hot_key_and_aligned_checkpoints_complete() {
-    for parallelism in if super::is_long() { vec![3, 32, 320] } else { vec![32] } {
+    for parallelism in if is_long() { vec![3, 32, 320] } else { vec![32] } {
         let folder = tempfile::tempdir().expect("there is room for files");
         let mut env = StreamEnv::with_parallelism(parallelism);
         let settings = env.settings_mut();

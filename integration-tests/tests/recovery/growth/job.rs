@@ -1,6 +1,7 @@
 //! Runs the example `accounts` with its checkpoints in a bucket that counts.
 
-use integration_tests::processes::{Running, children, example, rebuild};
+use integration_tests::growth::{Usage, accounts};
+use integration_tests::processes::{Running, children, rebuild};
 use integration_tests::s3_mock::{BUCKET, MockS3};
 use integration_tests::until;
 use std::collections::BTreeMap;
@@ -57,7 +58,7 @@ impl Job {
         let bucket = MockS3::start();
         bucket.set_link(Duration::from_millis(30), 100e6);
         let folder = tempfile::tempdir().expect("there is room for files");
-        let program = example("accounts");
+        let program = accounts();
         Job {
             running: None,
             bucket,
@@ -95,7 +96,7 @@ impl Job {
     /// Makes later runs those of another build.
     pub fn rebuild(&mut self) {
         self.program = self.folder.path().join("accounts");
-        rebuild(&example("accounts"), &self.program);
+        rebuild(&accounts(), &self.program);
     }
 
     /// Kills the job and resumes it. Returns the bytes that it has read, as a multiple of its state.
@@ -143,23 +144,13 @@ impl Job {
         operators.find(|operator| operator.uid == "accounts").expect("it has state").max_parallelism
     }
 
-    /// Describes the threads and the peak memory of the master, and of the largest worker.
+    /// Describes the master and the largest worker, and the processor time of all.
     pub fn processes(&self) -> String {
-        let usage = |process: u32| {
-            let status = fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
-            let number = |name: &str| {
-                let rest = status.lines().find_map(|line| line.strip_prefix(name))?;
-                rest.split_whitespace().next()?.parse::<u64>().ok()
-            };
-            (number("VmHWM:").unwrap_or(0) / 1_000, number("Threads:").unwrap_or(0))
-        };
-
-        let master = usage(self.master());
-        let worker = children(self.master()).into_iter().map(usage).max().unwrap_or_default();
-        format!(
-            "master {} MB, {} threads; worker {} MB, {} threads",
-            master.0, master.1, worker.0, worker.1
-        )
+        let master = Usage::of(self.master());
+        let workers: Vec<Usage> = children(self.master()).into_iter().map(Usage::of).collect();
+        let largest = workers.iter().copied().max().unwrap_or_default();
+        let cpu = master.cpu + workers.iter().map(|worker| worker.cpu).sum();
+        format!("master {master}; worker {largest}; CPU {cpu:.1?}")
     }
 
     /// Calls `restart`, waits until the job has recovered and taken a checkpoint, and prints what that has cost.
