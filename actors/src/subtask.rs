@@ -31,6 +31,7 @@ use std::task::{Context as TaskContext, Poll};
 use std::time::{Duration, Instant};
 use tidegate_engine::build::{Begun, BuildContext};
 use tidegate_engine::channel::{EdgeId, Message as EdgeMessage};
+use tidegate_engine::checkpoint::progress::Listening;
 use tidegate_engine::checkpoint::{Participant, Rehearsal, RestoredJob, SubtaskRef};
 use tidegate_engine::clock::Clock;
 use tidegate_engine::error::{Error, Result, catch};
@@ -220,7 +221,10 @@ impl SubtaskActor {
         let subtask = self.subtask.take();
         // User code may run in `drop`, so the supervisor must notice if it hangs.
         self.begin_turn(Instant::now());
+        let listener = self.turn_extender();
         let dropped = catch(move || {
+            // Large tables take long to free.
+            let _listening = Listening::start(Some(listener));
             drop(subtask);
             Ok(())
         });

@@ -116,7 +116,7 @@ impl ClusterState {
             Command::Report { job, run, status, attempt, checkpoints, address, call, answers, restart, at } => {
                 let report = MasterReport {
                     run, status, attempt, checkpoints, address, call, answers, restart,
-                    problem: None, end: None, support: None, handover: None, load: None, pace: None,
+                    problem: None, end: None, support: None, handover: None, load: None, pace: None, is_saving: false,
                 };
                 self.record_report(&job, report, at)?;
             }

@@ -423,8 +423,12 @@ impl Handler<CheckpointEvent> for CheckpointCoordinator {
     type Result = ();
 
     fn handle(&mut self, CheckpointEvent(event): CheckpointEvent, ctx: &mut Self::Context) {
-        if let Event::SnapshotDeclined { reason, id, .. } = &event {
-            tracing::warn!(job = self.job.name, checkpoint = id.0, "declined: {reason}");
+        match &event {
+            Event::SnapshotDeclined { reason, id, .. } => {
+                tracing::warn!(job = self.job.name, checkpoint = id.0, "declined: {reason}");
+            }
+            Event::SnapshotAdvanced { .. } => self.board.note_advance(),
+            _ => {}
         }
         self.handle_event(event, ctx);
     }

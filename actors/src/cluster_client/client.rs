@@ -1,5 +1,7 @@
 //! Requests to the JobManagers of a cluster. If one does not answer, the client tries the next one.
 
+mod long_request;
+
 use super::KnownCluster;
 use crate::http::TOKEN_VARIABLE;
 use crate::system::pause::pause;
@@ -282,20 +284,12 @@ impl JobManagers {
     ) -> Result<R, CallError> {
         let body = match method {
             Method::GET => Vec::new(),
-            _ => serde_json::to_vec(message).map_err(|error| rejected(0, error.to_string()))?,
+            _ => encode(message)?,
         };
 
         let mut answer = self.send(|url| {
-            let mut request = ureq::http::Request::builder()
-                .method(method.clone())
-                .uri(locate(url, path))
-                .header("Content-Type", "application/json");
-            if let Some(token) = &self.token {
-                request = request.header("Authorization", format!("Bearer {token}"));
-            }
-
             let agent = self.agent()?;
-            let request = request.body(&body[..])?;
+            let request = self.request(method.clone(), url, path).body(&body[..])?;
             match timeout {
                 None => agent.run(request),
                 Some(_) => {
@@ -303,14 +297,19 @@ impl JobManagers {
                 }
             }
         })?;
+        decode(&mut answer)
+    }
 
-        let text = read(&mut answer)?;
-        // A response without content is decoded as `()`, which is `null` in JSON.
-        let text = if text.is_empty() { "null" } else { &text };
-        serde_json::from_str(text).map_err(|error| {
-            let advice = "run the same version of Tidegate as the cluster";
-            rejected(0, format!("could not decode the response: {error}; {advice}"))
-        })
+    /// Begins a request with JSON to one JobManager.
+    fn request(&self, method: Method, url: &str, path: &str) -> ureq::http::request::Builder {
+        let request = ureq::http::Request::builder()
+            .method(method)
+            .uri(locate(url, path))
+            .header("Content-Type", "application/json");
+        match &self.token {
+            Some(token) => request.header("Authorization", format!("Bearer {token}")),
+            None => request,
+        }
     }
 
     /// Uploads a file to a path. Retries like all other requests.
@@ -465,4 +464,18 @@ fn locate(url: &str, path: &str) -> String {
     const NOT_IN_URLS: &AsciiSet =
         &CONTROLS.add(b' ').add(b'"').add(b'#').add(b'<').add(b'>').add(b'`');
     format!("{url}{}", utf8_percent_encode(path, NOT_IN_URLS))
+}
+
+fn encode<A: Serialize>(message: &A) -> Result<Vec<u8>, CallError> {
+    serde_json::to_vec(message).map_err(|error| rejected(0, error.to_string()))
+}
+
+fn decode<R: DeserializeOwned>(answer: &mut ureq::http::Response<Body>) -> Result<R, CallError> {
+    let text = read(answer)?;
+    // A response without content is decoded as `()`, which is `null` in JSON.
+    let text = if text.is_empty() { "null" } else { &text };
+    serde_json::from_str(text).map_err(|error| {
+        let advice = "run the same version of Tidegate as the cluster";
+        rejected(0, format!("could not decode the response: {error}; {advice}"))
+    })
 }

@@ -235,6 +235,7 @@ fn report_end(
         handover: None,
         load: None,
         pace: None,
+        is_saving: false,
     };
 
     let began = Instant::now();

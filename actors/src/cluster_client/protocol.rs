@@ -172,6 +172,9 @@ pub struct MasterReport {
     /// The pace of the latest second.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pace: Option<Pace>,
+    /// `true` if the upload of a large checkpoint has advanced in the last minute.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_saving: bool,
 }
 
 /// A complete checkpoint that the JobManagers must record.

@@ -12,7 +12,7 @@ use crate::system::memory_use::resident_bytes;
 use crate::system::threads::SubtaskThreads;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tidegate_engine::checkpoint::{CheckpointHistory, RestartStrategy};
 use tidegate_engine::clock::Clock;
 use tidegate_engine::flow::{StageControl, StageStatus};
@@ -33,6 +33,8 @@ struct Shown {
     history: CheckpointHistory,
     /// Set by the master of a job on a cluster.
     export: Option<CheckpointExport>,
+    /// The last time at which a subtask has reported that its snapshot advances.
+    advanced: Option<Instant>,
 }
 
 impl CheckpointBoard {
@@ -45,6 +47,16 @@ impl CheckpointBoard {
     pub(crate) fn recovery_point(&self) -> Option<u64> {
         let latest = &self.0.lock().history.latest;
         latest.completed.as_ref().map(|completed| completed.id).max(latest.restored).map(|id| id.0)
+    }
+
+    /// Notes that a subtask has saved or uploaded more of a large snapshot.
+    pub(crate) fn note_advance(&self) {
+        self.0.lock().advanced = Some(Instant::now());
+    }
+
+    /// Returns `true` if a large snapshot has advanced within this time.
+    pub(crate) fn has_advanced_within(&self, time: Duration) -> bool {
+        self.0.lock().advanced.is_some_and(|advanced| advanced.elapsed() < time)
     }
 
     /// Returns the checkpoints that other regions may copy.

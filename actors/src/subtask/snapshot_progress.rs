@@ -9,6 +9,9 @@ use tidegate_engine::sync::Mutex;
 /// The most reports within one timeout of a checkpoint.
 const REPORTS_PER_TIMEOUT: u32 = 10;
 
+/// The longest time between two reports. The pause of a handover has a timeout of a few seconds.
+const MAX_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Reports progress at intervals. The subtask and the threads that write its files share it.
 pub struct SnapshotProgress {
     coordinator: Recipient<CheckpointEvent>,
@@ -24,7 +27,7 @@ impl SnapshotProgress {
         subtask: SubtaskRef,
         timeout: Duration,
     ) -> Self {
-        let interval = timeout / REPORTS_PER_TIMEOUT;
+        let interval = MAX_INTERVAL.min(timeout / REPORTS_PER_TIMEOUT);
         SnapshotProgress { coordinator, subtask, interval, reported: Mutex::new(Instant::now()) }
     }
 

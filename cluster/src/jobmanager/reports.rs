@@ -216,6 +216,7 @@ fn take_heartbeat(job: &str, report: &mut MasterReport) -> MasterHeartbeat {
             problem: report.problem.take(),
             support: report.support.take(),
             load: report.load.take(),
+            is_saving: report.is_saving,
         },
         pace: report.pace.take().map(|pace| (report.attempt, pace)),
     }

@@ -52,7 +52,7 @@ pub(super) fn report(keys: &[&str]) -> TaskManagerReport {
 }
 
 pub(super) fn heartbeat(seen: Instant) -> Heartbeat {
-    Heartbeat { seen, problem: None, support: None, load: None }
+    Heartbeat { seen, problem: None, support: None, load: None, is_saving: false }
 }
 
 /// Returns a member whose address accepts connections for as long as the listener lives.

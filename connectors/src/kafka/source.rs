@@ -304,6 +304,7 @@ impl<D: Deserializer> Source for KafkaSource<D> {
             restored,
             lag: lag.clone(),
             sampler: Sampler::new(&clients.config, &clients.prefetch).map(RefCell::new),
+            located: RefCell::default(),
         };
         let searching = enumerator.start(context.waker())?;
 

@@ -50,8 +50,9 @@ pub fn entry_moved() {
 
 /// Reports a larger step, such as the download of a file.
 pub fn step_done() {
-    LISTENER.with_borrow(|listener| {
-        if let Some(listener) = listener {
+    // A table may be freed while its thread ends.
+    let _ = LISTENER.try_with(|listener| {
+        if let Some(listener) = &*listener.borrow() {
             listener();
         }
     });

@@ -4,7 +4,7 @@ use super::table_snapshot::TableSnapshot;
 use crate::checkpoint::codec::{self, encode_fast};
 use crate::checkpoint::{
     CheckpointedState, EncodedEntries, Entries, EntryCodec, FoundEntries, Key, KeyedSection,
-    Layout, StateValue, Wanted, stored_name,
+    Layout, StateValue, Wanted, progress, stored_name,
 };
 use crate::error::Result;
 use crate::hash::key_hash;
@@ -30,6 +30,15 @@ pub struct KeyTable<K, V> {
 impl<K, V> Default for KeyTable<K, V> {
     fn default() -> Self {
         KeyTable { entries: Table::new_in(HugePages), frozen: None }
+    }
+}
+
+impl<K, V> Drop for KeyTable<K, V> {
+    /// Reports progress, because millions of entries take seconds to free, and the subtask must not count as stuck.
+    fn drop(&mut self) {
+        if std::mem::needs_drop::<(K, V)>() {
+            self.entries.drain().for_each(|_| progress::entry_moved());
+        }
     }
 }
 
@@ -405,9 +414,9 @@ impl<K, V> IntoIterator for KeyTable<K, V> {
     type Item = (K, V);
     type IntoIter = hashbrown::hash_table::IntoIter<(K, V), HugePages>;
 
-    fn into_iter(self) -> Self::IntoIter {
+    fn into_iter(mut self) -> Self::IntoIter {
         debug_assert!(self.frozen.is_none(), "a frozen table is rescued first");
-        self.entries.into_iter()
+        std::mem::take(&mut self.entries).into_iter()
     }
 }
 

@@ -36,6 +36,7 @@ fn end_jobs(managers: &JobManagers, numbers: std::ops::Range<usize>, last: &JobR
             handover: None,
             load: None,
             pace: None,
+            is_saving: false,
             run: 0,
             status: JobStatus::Finished,
             attempt: 1,

@@ -213,6 +213,38 @@ fn cancelling_a_job_that_is_stuck_says_where_and_returns() {
     until("the thread is free again", || job_threads().is_empty());
 }
 
+static HAS_FAILED: AtomicBool = AtomicBool::new(false);
+
+/// State that takes a millisecond to free after the failure.
+#[derive(Clone, Serialize, Deserialize)]
+struct Heavy(u8);
+
+impl Drop for Heavy {
+    fn drop(&mut self) {
+        if HAS_FAILED.load(SeqCst) {
+            tidegate::actors::pause::pause(Duration::from_millis(1));
+        }
+    }
+}
+
+#[test]
+fn a_subtask_that_frees_large_state_is_not_stuck() {
+    let mut env = StreamEnv::with_parallelism(1);
+    env.run_settings_mut().patience.stop = Duration::from_secs(2);
+    let numbers = env.source("numbers", endless()).key_by(|n| *n);
+    let count = |_: &mut Heavy, _: &u64, n: u64| n;
+    let fail = |n: u64| {
+        if n == 4_000 {
+            HAS_FAILED.store(true, SeqCst);
+            panic!("it has enough state");
+        }
+    };
+    numbers.fold(Heavy(0), count).map(fail).sink("nowhere", BlackHole);
+
+    let text = env.execute("heavy").expect_err("it fails").to_string();
+    assert!(text.contains("it has enough state") && !text.contains("did not stop"), "{text}");
+}
+
 #[test]
 fn two_failures_have_one_root_cause() {
     let failed = Arc::new(AtomicUsize::new(0));

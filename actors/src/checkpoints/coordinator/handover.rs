@@ -50,7 +50,7 @@ pub(crate) enum Content {
 #[rtype(result = "()")]
 pub(crate) struct BaseIsLoading;
 
-/// Pauses the sources with a checkpoint that may take this long.
+/// Pauses the sources with a checkpoint that may make no progress for this long.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(crate) struct Pause(pub Duration, pub Reply);

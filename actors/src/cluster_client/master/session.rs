@@ -32,6 +32,9 @@ const LOST_WORKER_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(40);
 /// The longest time between two heartbeats during a handover: the job may be paused until the next order.
 const HANDOVER_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(20);
 
+/// The time without progress after which a checkpoint no longer keeps the JobManagers from rolling a handover back.
+const SAVING_SILENCE: Duration = Duration::from_secs(60);
+
 /// The highest number of subtasks whose metrics are kept after the end of the job.
 const MAX_KEPT_SUBTASKS: usize = 200;
 
@@ -134,9 +137,10 @@ impl Session {
             end: None,
             support: Some(HandoverSupport { forgetful: self.forgetful_sources() }),
             handover: self.handover.report(),
-            // `send` adds it, so that another load doesn't count as news.
+            // `send` adds these, so that they don't count as news.
             load: None,
             pace: None,
+            is_saving: false,
         }
     }
 
@@ -177,6 +181,7 @@ impl Session {
         let report = &MasterReport {
             pace: (latest.at > 0).then(|| Pace::of(&self.telemetry.job, &latest)),
             load: self.scaling.load(&self.telemetry),
+            is_saving: self.telemetry.checkpoints.has_advanced_within(SAVING_SILENCE),
             ..report.clone()
         };
 

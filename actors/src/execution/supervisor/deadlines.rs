@@ -27,11 +27,9 @@ impl Supervisor {
         }
     }
 
-    /// Gives subtasks more time to stop while they load their state, and advance. They see the order only afterwards.
-    fn wait_for_loads(&mut self) {
-        let Some(deadline) =
-            self.give_up_at.as_mut().filter(|_| self.unopened > 0 && !self.cancelled)
-        else {
+    /// Gives subtasks more time to stop after a failure while they load, spill or free their state, and advance.
+    fn wait_for_progress(&mut self) {
+        let Some(deadline) = self.give_up_at.as_mut().filter(|_| !self.cancelled) else {
             return;
         };
 
@@ -44,7 +42,7 @@ impl Supervisor {
     /// Fails the job if a turn takes too long, and gives up on subtasks that don't stop.
     pub(super) fn watch(&mut self, ctx: &mut Context<Self>) {
         self.forgive_stop();
-        self.wait_for_loads();
+        self.wait_for_progress();
 
         let is_over = |at: Option<Instant>| at.is_some_and(|at| at <= Instant::now());
         if is_over(self.give_up_at) && !self.awaits_answer() {

@@ -19,7 +19,8 @@ use tokio::time::timeout;
 /// A process that has not connected yet.
 struct StartingWorker {
     process: WorkerProcess,
-    started: Instant,
+    /// The time at which it has started, or another one has connected.
+    since: Instant,
     /// The time after which it is considered hung.
     timeout: Duration,
 }
@@ -60,6 +61,9 @@ impl Workers {
                 let hello = incoming.greeting;
                 self.check_job(&hello, &worker.process)?;
                 self.add(&hello, worker.process, incoming.link, incoming.frames);
+
+                // Many processes on one machine hold each other up.
+                starting.values_mut().for_each(|worker| worker.since = Instant::now());
             }
 
             for (number, worker) in &mut starting {
@@ -89,7 +93,7 @@ impl Workers {
     fn start(&self, number: u32, master: SocketAddr, timeout: Duration) -> Result<StartingWorker> {
         let process =
             WorkerProcess::start(number, &self.settings, &self.ranges, master, &self.token)?;
-        Ok(StartingWorker { process, started: Instant::now(), timeout })
+        Ok(StartingWorker { process, since: Instant::now(), timeout })
     }
 
     /// Fails if a worker has ended or needs too long to build the job. On a cluster, a slow worker is started again.
@@ -97,7 +101,7 @@ impl Workers {
         if let Some(status) = worker.process.exit_status() {
             return Err(startup_error(&mut worker.process, &status));
         }
-        if worker.started.elapsed() < worker.timeout {
+        if worker.since.elapsed() < worker.timeout {
             return Ok(());
         }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use tidegate_actors::journal::shortened;
 
 /// The longest time from the switch to the first checkpoint of the new run, beside a multiple of the time before the switch:
-/// both grow with the state.
+/// both grow with the state. A checkpoint that still advances may take longer.
 const FIRST_CHECKPOINT_TIMEOUT_MS: i64 = 60_000;
 const PREPARATION_FACTOR: i64 = 3;
 
@@ -24,9 +24,11 @@ impl View<'_> {
 
         let preparation = handover.since.saturating_sub(handover.requested).max(0);
         let timeout = FIRST_CHECKPOINT_TIMEOUT_MS + PREPARATION_FACTOR * preparation;
+        // A new leader may not have heard from the master yet.
+        let is_stuck = self.has_all_reports && !self.sessions.is_saving(&master_key(id, job.run));
         let reason = match self.find_loss(id, job) {
             Some(loss) => format!("the master of the new run {loss}"),
-            None if self.now - handover.since > timeout => {
+            None if is_stuck && self.now - handover.since > timeout => {
                 format!("the new run has completed no checkpoint within {} s", timeout / 1000)
             }
             None => return false,

@@ -4,16 +4,17 @@ use super::actor::propose_all;
 use super::decision_log::DecisionLog;
 use super::*;
 use crate::captured_log::capture;
-use crate::jobmanager::state::master_key;
+use crate::jobmanager::state::{Heartbeat, master_key};
 use crate::jobmanager::tests as fixture;
 use crate::raft::{Birth, RaftSettings, Replica, WireMessage};
-use crate::registry::Member;
+use crate::registry::{Handover, Member};
 use std::collections::BTreeMap;
 use std::sync::mpsc::channel;
 use std::thread;
 use std::time::{Duration, Instant};
 use tidegate_actors::cluster_client::{
-    CheckpointEntry, JobOrder, JobSpec, OrderAction, ProcessEnd, ProcessReport, TaskManagerReport,
+    CheckpointEntry, HandoverOptions, HandoverStep, JobOrder, JobSpec, OrderAction, ProcessEnd,
+    ProcessReport, TaskManagerReport,
 };
 use tidegate_engine::sync::Mutex;
 
@@ -105,6 +106,33 @@ fn a_job_stopped_with_a_savepoint_does_not_resume_after_the_loss_of_its_master()
         order.answer = Some(Ok("/savepoints/1".to_owned()));
     }
     assert!(state.jobs["job0"].has_stopped());
+}
+
+#[test]
+fn a_handover_is_not_rolled_back_while_its_first_checkpoint_advances() {
+    let mut state = state(&[1]);
+    decide(&mut state, &[("a", 1)]);
+    let mut job = state.jobs["job0"].clone();
+    job.handovers.current = Some(Box::new(Handover {
+        id: "upgrade".to_owned(),
+        options: HandoverOptions::default(),
+        run: job.run,
+        spec: job.spec.clone(),
+        next: None,
+        step: HandoverStep::Switched(1),
+        requested: 0,
+        since: 0,
+    }));
+
+    let rolls_back = |now, is_saving| {
+        let mut sessions = Sessions::new(REPORT_TIMEOUT);
+        let heartbeat = Heartbeat { is_saving, ..fixture::heartbeat(tokio::time::Instant::now()) };
+        sessions.record_heartbeat(master_key("job0", job.run), heartbeat);
+        let view = View { now, ..view(&sessions, &state, &[("a", 1)]) };
+        view.roll_back("job0", &job, &mut Vec::new())
+    };
+    assert!(!rolls_back(60_000, false) && rolls_back(60_001, false));
+    assert!(!rolls_back(3_600_000, true));
 }
 
 #[test]

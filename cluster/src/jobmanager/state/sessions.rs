@@ -48,6 +48,8 @@ pub(crate) struct Heartbeat {
     pub problem: Option<String>,
     pub support: Option<HandoverSupport>,
     pub load: Option<JobLoad>,
+    /// `true` while a large checkpoint advances.
+    pub is_saving: bool,
 }
 
 /// A master's support of handovers, according to its heartbeats.
@@ -144,6 +146,11 @@ impl Sessions {
     /// Returns the load of a master's job, unless the master is silent.
     pub fn load_of(&self, master: &str) -> Option<JobLoad> {
         self.masters.get(master).filter(|_| self.has_heartbeat(master))?.load.clone()
+    }
+
+    /// Returns `true` if a master's latest heartbeat says that a large checkpoint advances.
+    pub fn is_saving(&self, master: &str) -> bool {
+        self.masters.get(master).is_some_and(|heartbeat| heartbeat.is_saving)
     }
 
     /// Returns the ability of a master to hand its job over.

@@ -266,7 +266,7 @@ impl<D: Deserializer> KafkaSourceBuilder<D> {
         self
     }
 
-    /// Sets the time to find brokers and topics at the start. After it the job fails. The default is 10 s.
+    /// Sets the time to find brokers, topics and each further partition at the start. After it the job fails. The default is 10 s.
     ///
     /// ```
     /// # use tidegate::{connectors::KafkaSource, prelude::*};

@@ -91,6 +91,8 @@ pub(super) struct Enumerator {
     pub(super) restored: Option<Restored>,
     pub(super) lag: Lag,
     pub(super) sampler: Option<RefCell<Sampler>>,
+    /// The splits that failed tries of the first discovery have found; `None` for one without records before its end.
+    pub(super) located: RefCell<BTreeMap<(String, i32), Option<Split>>>,
 }
 
 /// Partitions that are known: topic and number.
@@ -240,16 +242,17 @@ impl Enumerator {
         self.sampler.as_ref()?.borrow_mut().update(&self.lag.backlogs(), has_ended)
     }
 
-    /// Repeats the first discovery until it succeeds or the start timeout is over. Returns `false` if the job has
-    /// ended.
+    /// Repeats the first discovery until it succeeds, or has found no further partition within the start timeout. Returns
+    /// `false` if the job has ended.
     fn begin(
         &self,
         stopped: &Receiver<Vec<Arc<Consumer>>>,
         known: &mut Seen,
         report: &dyn Fn(DiscoveryEvent),
     ) -> Result<bool> {
-        let started = Instant::now();
+        let mut advanced = Instant::now();
         loop {
+            let located = self.located.borrow().len();
             let trouble = match self.first_round(known, report) {
                 Ok(splits) => {
                     report(DiscoveryEvent::All(splits));
@@ -262,7 +265,10 @@ impl Enumerator {
                 let why = format_args!("{} refuses this client: {why}", self.servers);
                 return Err(Error::user(why));
             }
-            let late = started.elapsed() >= self.search.start_timeout;
+            if self.located.borrow().len() > located {
+                advanced = Instant::now();
+            }
+            let late = advanced.elapsed() >= self.search.start_timeout;
             match trouble {
                 DiscoveryError::Permanent(error) => return Err(error),
                 DiscoveryError::Missing(topic) if late => {
@@ -298,7 +304,7 @@ impl Enumerator {
         if self.search.bounded {
             for split in restored {
                 if split.end.is_none() && self.is_mine(&split.topic, split.partition) {
-                    splits.extend(self.bound(split.clone())?);
+                    splits.extend(self.locate_once(name_of(split), || self.bound(split.clone()))?);
                 }
             }
         }
@@ -378,16 +384,38 @@ impl Enumerator {
             }
 
             // The start position is only for the partitions that a new job finds first.
-            let next =
-                if first && !searched { self.begin_of(topic, *partition)? } else { BEGINNING };
-            let split =
-                Split { topic: topic.as_str().into(), partition: *partition, next, end: None };
-            splits.extend(self.bound(split)?);
+            let is_start = first && !searched;
+            let locate = || {
+                let next = if is_start { self.begin_of(topic, *partition)? } else { BEGINNING };
+                self.bound(Split {
+                    topic: topic.as_str().into(),
+                    partition: *partition,
+                    next,
+                    end: None,
+                })
+            };
+            let name = (topic.clone(), *partition);
+            splits.extend(if first { self.locate_once(name, locate)? } else { locate()? });
         }
 
         // Not earlier: if a request above fails, the next round must find these partitions again.
         known.extend(new);
         Ok(splits)
+    }
+
+    /// Calls `locate` unless an earlier try has succeeded. Each partition may take requests, and there may be thousands.
+    fn locate_once(
+        &self,
+        name: (String, i32),
+        locate: impl FnOnce() -> Result<Option<Split>, DiscoveryError>,
+    ) -> Result<Option<Split>, DiscoveryError> {
+        if let Some(split) = self.located.borrow().get(&name) {
+            return Ok(split.clone());
+        }
+
+        let split = locate()?;
+        self.located.borrow_mut().insert(name, split.clone());
+        Ok(split)
     }
 
     /// Returns the topics that match, with their partitions.

@@ -12,7 +12,7 @@ use std::time::Duration;
 pub(super) struct Pause {
     /// The earliest time of its checkpoint; `Timestamp::MAX` once that is triggered.
     due: Timestamp,
-    timeout: Duration,
+    pub timeout: Duration,
 }
 
 impl Pause {
@@ -35,7 +35,7 @@ impl<F: Clone> Coordinator<F> {
     }
 
     /// Reserves the next checkpoint for a pause, and returns its number; `None` unless [`Coordinator::can_hand_over`]. It is triggered at
-    /// `due`, or as soon as no other one is pending, and is aborted after `timeout`.
+    /// `due`, or as soon as no other one is pending, and is aborted after `timeout` without progress.
     pub fn pause(&mut self, due: Timestamp, timeout: Duration) -> Option<CheckpointId> {
         if !self.can_hand_over() {
             return None;

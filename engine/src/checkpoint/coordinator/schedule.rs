@@ -1,6 +1,5 @@
 //! Triggers checkpoints, and advances pending ones as time passes.
 
-use super::pause::Pause;
 use super::pending::{Pending, Purpose, Stage};
 use super::{Coordinator, Life};
 use crate::checkpoint::barrier::{AlignmentType, BarrierKind};
@@ -62,14 +61,13 @@ impl<F: Clone> Coordinator<F> {
     /// Gives the checkpoints that wait for a subtask their whole timeout again. It may still work for an earlier one, whose
     /// files they will name.
     pub(super) fn extend_timeouts(&mut self, subtask: SubtaskRef, now: Timestamp) {
-        // The timeout of a pause limits the time in which no record flows.
-        if self.pause.is_some_and(Pause::is_triggered) {
-            return;
-        }
+        // No record flows during a pause, so it has a shorter timeout.
+        let pause = self.pause.filter(|pause| pause.is_triggered());
+        let timeout = pause.map_or(self.settings.timeout, |pause| pause.timeout);
 
         for pending in &mut self.pending {
             if !pending.snapshots.contains_key(&subtask) {
-                pending.expires = pending.expires.max(now + self.settings.timeout);
+                pending.expires = pending.expires.max(now + timeout);
             }
         }
     }

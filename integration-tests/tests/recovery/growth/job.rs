@@ -149,7 +149,7 @@ impl Job {
         let master = Usage::of(self.master());
         let workers: Vec<Usage> = children(self.master()).into_iter().map(Usage::of).collect();
         let largest = workers.iter().copied().max().unwrap_or_default();
-        let cpu = master.cpu + workers.iter().map(|worker| worker.cpu).sum();
+        let cpu = master.cpu + workers.iter().map(|worker| worker.cpu).sum::<Duration>();
         format!("master {master}; worker {largest}; CPU {cpu:.1?}")
     }
 

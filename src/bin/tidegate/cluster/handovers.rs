@@ -7,7 +7,6 @@ use super::{Outcome, failed};
 use crate::sql;
 use std::io::{self, IsTerminal};
 use std::path::Path;
-use std::time::Duration;
 use tidegate::actors::cluster_client::{
     HandoverOptions, JobManagers, Rescaled, Upgrade, follow_handover,
 };
@@ -15,19 +14,17 @@ use tidegate::actors::runner::random_id;
 use tidegate::config::Config;
 use tidegate::eprintln;
 
-/// Timeout for a job to be rescaled in place, for which it takes a checkpoint first.
-const RESCALE_TIMEOUT: Duration = Duration::from_secs(120);
-
 /// Changes the parallelism of a job.
 pub(crate) fn rescale(arguments: &RescaleArgs) -> Outcome {
     let RescaleArgs { job, parallelism, in_place } = arguments;
-    let managers = job.cluster.managers()?.waiting_for(RESCALE_TIMEOUT);
+    let managers = job.cluster.managers()?;
     let id = &job.job;
     let handover = random_id();
     let path =
         format!("/tidegate/v1/jobs/{id}/parallelism?handover={handover}&in-place={in_place}");
 
-    let text = match managers.post(&path, parallelism)? {
+    // A rescale in place takes a checkpoint first.
+    let text = match managers.post_and_wait(&path, parallelism)? {
         Some(Rescaled::Unchanged) => format!("job {id} already has parallelism {parallelism}\n"),
         Some(Rescaled::Handover) => {
             // In a script, this command prints only errors on stderr.

@@ -16,14 +16,14 @@ use tidegate_engine::checkpoint::{CheckpointId, Rehearsal};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, sleep_until};
 
-/// The longest pause, beside twice the time of the base: state that tracks no changes is saved whole again.
+/// The longest time without progress in a pause, beside twice the time of the base: its barriers need as long again.
 const PAUSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The longest wait for the switch after the pause. Without a majority of JobManagers, the job must keep running.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The time between two checks whether the pause has begun.
-const TRIGGER_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The time between two checks whether the pause has begun, or still advances.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The shortest time over which the rate of the sources is measured.
 const RATE_TIME: Duration = Duration::from_secs(1);
@@ -162,9 +162,14 @@ impl Attempts<'_> {
         let is_late = async {
             // Records still flow while an earlier checkpoint is pending, however long its upload takes.
             while triggered() == before {
-                sleep(TRIGGER_POLL_INTERVAL).await;
+                sleep(POLL_INTERVAL).await;
             }
-            sleep(longest + SWITCH_TIMEOUT).await;
+
+            let patience = longest + SWITCH_TIMEOUT;
+            sleep(patience).await;
+            while self.telemetry.checkpoints.has_advanced_within(patience) {
+                sleep(POLL_INTERVAL).await;
+            }
         };
         let paused = tokio::select! {
             paused = paused => paused,

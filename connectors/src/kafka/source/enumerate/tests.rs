@@ -24,6 +24,7 @@ fn enumerator(builder: KafkaSourceBuilder<Text>, restored: Option<Restored>) -> 
         restored,
         lag: Lag::new(&MetricGroup::detached()),
         sampler: None,
+        located: RefCell::default(),
     }
 }
 
@@ -79,4 +80,21 @@ fn lag_is_updated_even_if_the_discovery_interval_is_shorter() {
     let mut next_update = Instant::now();
     assert!(!enumerator.rest(&stopped, Some(Duration::ZERO), &mut next_update, &|_| ()));
     assert_eq!(lag.get(), 0.0, "there is nothing to read");
+}
+
+#[test]
+fn the_first_discovery_keeps_the_partitions_that_it_has_located() {
+    let cluster = MockCluster::new(1).expect("librdkafka has one");
+    cluster.create_topic("orders", 2, 1).expect("the name is free");
+    cluster.partition_leader("orders", 1, None).expect("it exists");
+    let source = KafkaSource::string().bootstrap_servers(cluster.bootstrap_servers());
+    let enumerator =
+        enumerator(source.topic("orders").starting_offsets(StartingOffsets::Latest), None);
+    assert!(enumerator.first_round(&mut Seen::new(), &|_| ()).is_err());
+
+    // Another request for the first partition would fail now.
+    cluster.partition_leader("orders", 0, None).expect("it exists");
+    cluster.partition_leader("orders", 1, Some(1)).expect("it exists");
+    let splits = enumerator.first_round(&mut Seen::new(), &|_| ());
+    assert!(splits.is_ok_and(|splits| splits.len() == 2));
 }

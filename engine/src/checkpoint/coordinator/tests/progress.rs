@@ -30,10 +30,11 @@ fn a_checkpoint_or_savepoint_lasts_as_long_as_a_missing_subtask_advances() {
 }
 
 #[test]
-fn the_pause_of_a_handover_is_never_extended() {
+fn the_pause_of_a_handover_lasts_as_long_as_it_advances_within_its_own_timeout() {
     let mut rig = Rig::new(every_100_ms());
     rig.coordinator.pause(Timestamp(0), Duration::from_millis(500));
     rig.tick(0);
     advance(&mut rig, 400, 0);
-    assert!(is_aborted(&rig.tick(500), 1));
+    assert!(!is_aborted(&rig.tick(899), 1));
+    assert!(is_aborted(&rig.tick(900), 1));
 }
