@@ -2,7 +2,7 @@
 
 mod key_groups;
 
-pub use key_groups::restored_share;
+pub use key_groups::needed_groups;
 
 use crate::alignment::{AlignmentMember, WatermarkAlignment};
 use crate::channel::{EdgeId, Record};

@@ -74,7 +74,7 @@ pub use incremental::{FilesIndex, FilesOrigin, IncrementalSnapshot, RestoredFile
 pub use keyed::{CheckpointedState, EncodedEntries, Entries, KeyedSection, Named, OpenBacking};
 pub use load::{
     CheckpointSelector, Loaded, latest, latest_with, load, load_by_key_group, load_index,
-    load_verified, newest,
+    load_share, load_verified, newest,
 };
 pub use lookup::{FoundEntries, Wanted};
 pub use metadata::{CheckpointMetadata, FileRef, SubtaskFile};
@@ -87,8 +87,7 @@ pub use protocol::{
     Action, Event, Outcome, Phase, Publication, RequestId, SavepointKind, SubtaskRef,
 };
 pub use restart::{Decision, ExponentialDelay, RestartPolicy, RestartStrategy};
-pub(crate) use restore::OperatorShare;
-pub use restore::{KeyPlacement, RestoredJob, RestoredOperator};
+pub use restore::{KeyPlacement, RestoredJob, RestoredOperator, SavedGroups};
 pub use schema::stored_name;
 pub use settings::CheckpointSettings;
 pub use snapshot::{OperatorSnapshot, StateData, StateKind, StateSnapshot, TaskStateSnapshot};

@@ -179,11 +179,12 @@ impl ObjectStorage {
                 async { timeout(PROGRESS_INTERVAL, &mut transfer).await.ok().transpose() };
             if let Some(result) = self.wait(action, path, for_a_while)? {
                 *self.shared.last_transfer.lock() = Instant::now();
+                progress::step_done();
                 return Ok(result);
             }
 
             if began.max(*self.shared.last_transfer.lock()).elapsed() < MAX_TRANSFER_TIME {
-                progress::step_done();
+                progress::still_waiting();
             }
         }
     }

@@ -151,6 +151,8 @@ pub struct Supervisor {
     give_up_at: Option<Instant>,
     /// The time of the last check of the deadlines.
     watched: Instant,
+    /// The time of the latest order to stop. Before the first one, that of the start.
+    stop_ordered: Instant,
     /// The time at which this process continued after it was stopped.
     resumed: Option<Instant>,
     coordinator: Option<Addr<CheckpointCoordinator>>,
@@ -193,6 +195,7 @@ impl Supervisor {
             cancelled: false,
             give_up_at: None,
             watched: Instant::now(),
+            stop_ordered: Instant::now(),
             resumed: None,
             coordinator: None,
             journal: None,
@@ -253,6 +256,9 @@ impl Supervisor {
     fn stop_all(&mut self) {
         self.directory.order_all(&Order::Kill);
         // A later failure or a cancellation must not extend the wait.
+        if self.give_up_at.is_none() && self.failed_region.is_none() {
+            self.stop_ordered = Instant::now();
+        }
         self.give_up_at.get_or_insert(Instant::now() + self.patience.stop);
 
         if self.awaits_answer()
@@ -311,6 +317,7 @@ impl Supervisor {
         for task in &tasks {
             self.directory.order(*task, usize::MAX, &Order::Kill);
         }
+        self.stop_ordered = Instant::now();
         self.failed_region = Some(FailedPipelinedRegion {
             tasks,
             cause: (error, name),

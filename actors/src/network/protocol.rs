@@ -14,7 +14,7 @@ use tidegate_engine::build::Begun;
 use tidegate_engine::channel::WireBarrier;
 use tidegate_engine::checkpoint::codec::{decode, encode_into};
 use tidegate_engine::checkpoint::lookup::{StateAnswer, StateQuery};
-use tidegate_engine::checkpoint::{HandoverNotice, KeyPlacement, Notice, Rehearsal};
+use tidegate_engine::checkpoint::{HandoverNotice, KeyPlacement, Notice, Rehearsal, SavedGroups};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::graph::{JobGraph, TaskId};
 use tidegate_engine::metrics::MetricSample;
@@ -115,6 +115,7 @@ pub(crate) struct RestoredFrom {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct WorkerState {
     pub from: RestoredFrom,
+    pub groups: SavedGroups,
     /// The part that the master has read for this worker, compressed. `None` if that is too large: the worker then reads it again.
     pub share: Option<Vec<u8>>,
 }

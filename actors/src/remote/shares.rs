@@ -4,9 +4,9 @@
 use crate::checkpoints::checkpointing::Restored;
 use crate::monitoring::ranges::SubtaskRanges;
 use crate::network::protocol::WorkerState;
-use tidegate_engine::build::restored_share;
+use tidegate_engine::build::needed_groups;
 use tidegate_engine::checkpoint::codec::{decode, encode};
-use tidegate_engine::checkpoint::{CheckpointSelector, CheckpointStorage, RestoredJob, load_index};
+use tidegate_engine::checkpoint::{CheckpointSelector, CheckpointStorage, RestoredJob, load_share};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::graph::JobGraph;
 
@@ -28,12 +28,15 @@ impl WorkerState {
         }
 
         let max_bytes = MAX_SENT_BYTES / ranges.workers().max(1) as usize;
-        let share = restored_share(job, &restored.job, subtasks, max_bytes as u64)
+        let groups = needed_groups(job, &restored.job, subtasks);
+        let share = restored
+            .job
+            .reduced_to(&groups, max_bytes as u64)
             .and_then(|share| encode(&share).ok())
             // Each old subtask repeats the names and types of its states.
             .and_then(|bytes| snap::raw::Encoder::new().compress_vec(&bytes).ok())
             .filter(|bytes| bytes.len() <= max_bytes);
-        WorkerState { from: restored.from.clone(), share }
+        WorkerState { from: restored.from.clone(), groups, share }
     }
 
     /// Returns the worker's share, or reads the checkpoint from its `storage`.
@@ -41,7 +44,7 @@ impl WorkerState {
         let Some(share) = &self.share else {
             // The master has verified the rest of the files.
             let folder = CheckpointSelector::Folder(&self.from.folder);
-            return Ok(load_index(storage, folder).map_err(Error::user)?.job);
+            return Ok(load_share(storage, folder, &self.groups).map_err(Error::user)?.job);
         };
 
         decode(&snap::raw::Decoder::new().decompress_vec(share).map_err(Error::internal)?)

@@ -26,7 +26,7 @@ impl SubtaskActor {
     pub(super) fn turn_extender(&self) -> Listener {
         let stats = self.stats.clone();
         let began = self.shared.began;
-        Arc::new(move || mark_turn(&stats, began.elapsed()))
+        Arc::new(move |_| mark_turn(&stats, began.elapsed()))
     }
 
     pub(super) fn end_turn(&self) {

@@ -3,6 +3,7 @@
 use crate::protocol::CheckpointEvent;
 use actix::Recipient;
 use std::time::{Duration, Instant};
+use tidegate_engine::checkpoint::progress::Evidence;
 use tidegate_engine::checkpoint::{Event, SubtaskRef};
 use tidegate_engine::sync::Mutex;
 
@@ -17,8 +18,8 @@ pub struct SnapshotProgress {
     coordinator: Recipient<CheckpointEvent>,
     subtask: SubtaskRef,
     interval: Duration,
-    /// The last time at which the coordinator has started the timeout.
-    reported: Mutex<Instant>,
+    /// The last time at which the coordinator has started the timeout, for each kind of [`Evidence`].
+    reported: Mutex<[Instant; 2]>,
 }
 
 impl SnapshotProgress {
@@ -28,21 +29,27 @@ impl SnapshotProgress {
         timeout: Duration,
     ) -> Self {
         let interval = MAX_INTERVAL.min(timeout / REPORTS_PER_TIMEOUT);
-        SnapshotProgress { coordinator, subtask, interval, reported: Mutex::new(Instant::now()) }
+        SnapshotProgress {
+            coordinator,
+            subtask,
+            interval,
+            reported: Mutex::new([Instant::now(); 2]),
+        }
     }
 
     /// Notes that a checkpoint has begun while no other one was pending. A quick one needs no report.
     pub fn begin(&self) {
-        *self.reported.lock() = Instant::now();
+        *self.reported.lock() = [Instant::now(); 2];
     }
 
     /// Notes that more was saved or uploaded.
-    pub fn advance(&self) {
-        let mut reported = self.reported.lock();
+    pub fn advance(&self, evidence: Evidence) {
+        let reported = &mut self.reported.lock()[evidence as usize];
         if reported.elapsed() >= self.interval {
             *reported = Instant::now();
             let subtask = self.subtask;
-            self.coordinator.do_send(CheckpointEvent(Event::SnapshotAdvanced { subtask }));
+            self.coordinator
+                .do_send(CheckpointEvent(Event::SnapshotAdvanced { subtask, evidence }));
         }
     }
 }

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidegate_engine::checkpoint::incremental::{delete_files, upload_files};
-use tidegate_engine::checkpoint::progress::Listening;
+use tidegate_engine::checkpoint::progress::{Evidence, Listening};
 use tidegate_engine::checkpoint::{
     self as checkpoint, BarrierKind, CheckpointId, CheckpointStorage, Event, Notice, Phase,
     PrefixStorage, SubtaskFile, SubtaskRef, TaskStateSnapshot, write_snapshot_to,
@@ -137,7 +137,7 @@ impl SubtaskCheckpointCoordinator {
         }
 
         if subtask.take_save_progress() {
-            self.progress.advance();
+            self.progress.advance(Evidence::Seen);
         }
 
         if subtask.take_barrier_seen() {
@@ -181,7 +181,8 @@ impl SubtaskCheckpointCoordinator {
         let progress = self.progress.clone();
         // The subtask processes records while its snapshot is written.
         tokio::task::spawn_blocking(move || {
-            let _listening = Listening::start(Some(Arc::new(move || progress.advance())));
+            let _listening =
+                Listening::start(Some(Arc::new(move |evidence| progress.advance(evidence))));
             let id = snapshot.barrier.id;
             failpoint!("snapshots::before_write");
             let written = write(&target, &mut snapshot, barrier_at);

@@ -1,7 +1,7 @@
 //! The number of key groups with which a job runs, and the part of a checkpoint that some of its subtasks need.
 
 use crate::channel::EdgeId;
-use crate::checkpoint::{OperatorShare, RestoredJob};
+use crate::checkpoint::{RestoredJob, SavedGroups};
 use crate::graph::{JobGraph, OperatorId, VertexId};
 use crate::hash::KeyShare;
 use std::ops::Range;
@@ -36,28 +36,22 @@ impl KeyGroups {
     }
 }
 
-/// Returns the part of `restored` that the subtasks with these numbers need; `None` if it holds more than `max_bytes`.
-pub fn restored_share(
-    job: &JobGraph,
-    restored: &RestoredJob,
-    subtasks: Range<u32>,
-    max_bytes: u64,
-) -> Option<RestoredJob> {
+/// Returns the key groups of `restored` that the subtasks with these numbers need.
+pub fn needed_groups(job: &JobGraph, restored: &RestoredJob, subtasks: Range<u32>) -> SavedGroups {
     let key_groups = KeyGroups::new(job, Some(restored));
-    let share_of = |vertex: VertexId| {
+    let groups_of = |(uid, vertex): (String, VertexId)| {
         let max_parallelism = key_groups.of(job, vertex);
         let parallelism = job.parallelism(vertex);
         let first_of = |me| KeyShare { me, parallelism, max_parallelism }.groups().start;
         let groups = first_of(subtasks.start)..first_of(subtasks.end);
-        OperatorShare { groups, of: max_parallelism }
+        let saved = restored.saved_groups(&uid, groups, max_parallelism)?;
+        Some((uid, saved))
     };
 
-    let operators = (0..)
-        .map(OperatorId)
-        .zip(&job.operators)
-        .map(|(id, operator)| (job.uid(id), share_of(operator.vertex)));
+    let operators = (0..).map(OperatorId).zip(&job.operators);
+    let operators = operators.map(|(id, operator)| (job.uid(id), operator.vertex));
     // Records in flight are restored by the consumers of their edge.
     let edges = (0..job.edges.len() as u32).map(EdgeId);
-    let edges = edges.map(|edge| (job.edge_uid(edge), share_of(job.ends(edge).1)));
-    restored.reduced_to(&operators.chain(edges).collect(), max_bytes)
+    let edges = edges.map(|edge| (job.edge_uid(edge), job.ends(edge).1));
+    operators.chain(edges).filter_map(groups_of).collect()
 }

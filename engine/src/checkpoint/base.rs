@@ -2,11 +2,12 @@
 
 use super::barrier::CheckpointId;
 use super::error::CheckpointError;
-use super::handover::{change_names, changed_state, earlier};
+use super::handover::{change_names, changed_state, earlier, is_change};
+use super::index::StateIndex;
 use super::metadata::{CheckpointMetadata, SubtaskFile};
-use super::snapshot::{OperatorSnapshot, StateSnapshot, TaskStateSnapshot};
+use super::snapshot::{OperatorSnapshot, StateKind, StateSnapshot, TaskStateSnapshot};
 use super::storage::{CheckpointStorage, checkpoint_folder, join};
-use super::stream::read_index;
+use super::stream::{read_index_except, states_of};
 use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
 
@@ -65,10 +66,18 @@ impl BaseCheckpoint {
         subtask: &SubtaskFile,
         image: &mut TaskStateSnapshot,
     ) -> Result<(), CheckpointError> {
+        // States without keys are saved whole each time, and may be large.
+        let is_skipped = |uid: &str, state: &StateIndex| {
+            state.kind != StateKind::Keyed
+                && !is_change(&state.name)
+                && !has_changes(subtask, uid, &state.name)
+        };
         let mut bases = self
             .files()
             .filter(|(_, file)| subtask_key(file) == subtask_key(subtask))
-            .map(|(folder, file)| Ok(read_index(storage, &folder, file)?.operators))
+            .map(|(folder, file)| {
+                Ok(read_index_except(storage, &folder, file, is_skipped)?.operators)
+            })
             .collect::<Result<Vec<_>, CheckpointError>>()?;
 
         for operator in &mut image.operators {
@@ -88,6 +97,12 @@ impl BaseCheckpoint {
         }
         Ok(())
     }
+}
+
+/// Returns `true` if a subtask has saved only the changes of a state.
+fn has_changes(subtask: &SubtaskFile, uid: &str, name: &str) -> bool {
+    states_of(subtask)
+        .any(|(owner, state)| owner == uid && changed_state(&state.name) == Some(name))
 }
 
 /// Moves the changes of a state from `bases` to `operator`, newest first, and then the whole state. Returns `false` if a

@@ -189,7 +189,9 @@ impl<F: Clone> Coordinator<F> {
             Event::SnapshotAcknowledged { id, subtask, file, bytes, timing } => {
                 self.snapshot_done(id, subtask, file, (bytes, timing), now, out)
             }
-            Event::SnapshotAdvanced { subtask } => self.extend_timeouts(subtask, now),
+            Event::SnapshotAdvanced { subtask, evidence } => {
+                self.extend_timeouts(subtask, evidence, now)
+            }
             Event::SnapshotDeclined { id, subtask, reason, phase } => {
                 self.declined(id, subtask, reason, phase, now, out)
             }

@@ -3,9 +3,9 @@
 use super::barrier::{BarrierKind, CheckpointId};
 use super::error::CheckpointError;
 use super::file;
-use super::index::SubtaskIndex;
+use super::index::{DataIndex, StateIndex, SubtaskIndex};
 use super::metadata::{CheckpointMetadata, SubtaskFile};
-use super::restore::RestoredJob;
+use super::restore::{RestoredJob, SavedGroups};
 use super::snapshot::{StateData, StateKind, TaskStateSnapshot};
 use super::stopped::{self, Located, Stopped};
 use super::storage::{
@@ -93,9 +93,18 @@ pub fn load_index(
     load_with(storage, which, Reading::Index, 0)
 }
 
+/// Reads a checkpoint like [`load_index`], without the manifests of files that have none of these key groups.
+pub fn load_share(
+    storage: &dyn CheckpointStorage,
+    which: CheckpointSelector<'_>,
+    groups: &SavedGroups,
+) -> Result<Loaded, CheckpointError> {
+    load_with(storage, which, Reading::Share(groups), 0)
+}
+
 /// The way in which a subtask's file is read. All but `Whole` leave keyed state and repeated broadcast state in the storage.
 #[derive(Clone, Copy)]
-enum Reading {
+enum Reading<'a> {
     Whole,
     /// Verifies every byte.
     VerifiedFiles,
@@ -103,9 +112,11 @@ enum Reading {
     VerifiedFrames,
     /// Trusts the index in the metadata.
     Index,
+    /// Trusts the index, too, and skips the manifests of other key groups.
+    Share(&'a SavedGroups),
 }
 
-impl Reading {
+impl Reading<'_> {
     fn read(
         self,
         storage: &dyn CheckpointStorage,
@@ -117,12 +128,21 @@ impl Reading {
             Reading::Whole => return read_snapshot(storage, folder, subtask),
             Reading::VerifiedFiles => stream::verify_large(storage, folder, subtask)?,
             Reading::VerifiedFrames => stream::verify_frame(storage, folder, subtask)?,
-            Reading::Index => {}
+            Reading::Index | Reading::Share(_) => {}
         }
 
         stream::read_index_except(storage, folder, subtask, |uid, state| {
             broadcasts.is_repeated(uid, &state.name, subtask.index.subtask)
+                || self.is_of_others(uid, state)
         })
+    }
+
+    fn is_of_others(self, uid: &str, state: &StateIndex) -> bool {
+        let (Reading::Share(groups), DataIndex::Files { index, .. }) = (self, &state.data) else {
+            return false;
+        };
+        state.kind == StateKind::Keyed
+            && groups.get(uid).is_some_and(|groups| !index.has_any(groups))
     }
 }
 
@@ -151,7 +171,7 @@ impl<'a> Broadcasts<'a> {
 fn load_with(
     storage: &dyn CheckpointStorage,
     which: CheckpointSelector<'_>,
-    reading: Reading,
+    reading: Reading<'_>,
     small_bytes: u64,
 ) -> Result<Loaded, CheckpointError> {
     let folder = which.folder();

@@ -3,11 +3,21 @@
 //!
 //! The loops that move entries lie deep inside tables and stores, so they find the listener through their thread.
 
+use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 /// Is called after some progress.
-pub type Listener = Arc<dyn Fn() + Send + Sync>;
+pub type Listener = Arc<dyn Fn(Evidence) + Send + Sync>;
+
+/// The evidence for progress.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Evidence {
+    /// Entries or bytes have moved.
+    Seen,
+    /// A request to a storage is under way, whose client doesn't tell how far it is.
+    Presumed,
+}
 
 /// Entries between two calls of the listener, which reads a clock.
 const ENTRIES_PER_CALL: u32 = 16;
@@ -50,10 +60,19 @@ pub fn entry_moved() {
 
 /// Reports a larger step, such as the download of a file.
 pub fn step_done() {
+    report(Evidence::Seen);
+}
+
+/// Reports that a request is still under way.
+pub fn still_waiting() {
+    report(Evidence::Presumed);
+}
+
+fn report(evidence: Evidence) {
     // A table may be freed while its thread ends.
     let _ = LISTENER.try_with(|listener| {
         if let Some(listener) = &*listener.borrow() {
-            listener();
+            listener(evidence);
         }
     });
 }

@@ -22,6 +22,7 @@
 
 use super::barrier::{Barrier, BarrierKind, CheckpointId, Notice};
 use super::participant::Timing;
+use super::progress::Evidence;
 use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -103,6 +104,8 @@ pub enum Event<F> {
     SnapshotAdvanced {
         /// The subtask.
         subtask: SubtaskRef,
+        /// The evidence for that.
+        evidence: Evidence,
     },
     /// A subtask could not take or write its snapshot.
     SnapshotDeclined {

@@ -11,7 +11,7 @@ mod types;
 pub(crate) use group::RestoredGroup;
 pub use placement::KeyPlacement;
 pub(super) use placement::SavedGroup;
-pub(crate) use share::OperatorShare;
+pub use share::SavedGroups;
 pub(super) use types::PresentState;
 
 use super::barrier::CheckpointId;

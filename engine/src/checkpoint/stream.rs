@@ -221,7 +221,7 @@ pub fn read_index(
     read_index_except(storage, folder, subtask, |_, _| false)
 }
 
-/// Reads a file like [`read_index`], but leaves some states without keys empty. `is_skipped` gets their operator's uid.
+/// Reads a file like [`read_index`], but leaves some states empty. `is_skipped` gets their operator's uid.
 pub(super) fn read_index_except(
     storage: &dyn CheckpointStorage,
     folder: &str,
@@ -243,7 +243,10 @@ pub(super) fn read_index_except(
         DataIndex::Groups(groups) => {
             Ok(StateData::Stored(StoredGroups { path: path.clone(), groups: groups.clone() }))
         }
-        _ if is_skipped(uid, state) => Ok(StateData::Elements(Vec::new())),
+        DataIndex::Elements { .. } if is_skipped(uid, state) => Ok(StateData::Elements(Vec::new())),
+        DataIndex::Files { .. } if is_skipped(uid, state) => {
+            Ok(StateData::Files(Default::default()))
+        }
         // Each of these has one section.
         other => file::read_other(&location, reader.next()?.unwrap_or_default(), other),
     })

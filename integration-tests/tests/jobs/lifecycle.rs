@@ -230,7 +230,8 @@ impl Drop for Heavy {
 #[test]
 fn a_subtask_that_frees_large_state_is_not_stuck() {
     let mut env = StreamEnv::with_parallelism(1);
-    env.run_settings_mut().patience.stop = Duration::from_secs(2);
+    let (turn, stop) = (Duration::from_secs(2), Duration::from_secs(1));
+    env.run_settings_mut().patience = SupervisionTimeouts { turn, stop };
     let numbers = env.source("numbers", endless()).key_by(|n| *n);
     let count = |_: &mut Heavy, _: &u64, n: u64| n;
     let fail = |n: u64| {

@@ -47,7 +47,7 @@ fn a_large_request_reports_progress_while_it_is_under_way() {
     let storage = open(&server, &[]);
     let reports = Arc::new(AtomicUsize::new(0));
     let counter = reports.clone();
-    let _listening = Listening::start(Some(Arc::new(move || {
+    let _listening = Listening::start(Some(Arc::new(move |_| {
         counter.fetch_add(1, Relaxed);
     })));
 

@@ -1,6 +1,5 @@
 //! Creates objects that must not exist yet, and remembers the requests whose outcome is unknown.
 
-use super::upload::SMALL_FILE_BYTES;
 use super::{ObjectStorage, status};
 use object_store::path::Path as ObjectPath;
 use object_store::{Error as StoreError, ObjectStore, PutMode, PutPayload};
@@ -85,11 +84,7 @@ impl ObjectStorage {
     }
 
     fn put_new(&self, object: &ObjectPath, payload: &PutPayload) -> object_store::Result<()> {
-        // The metadata of a wide job has megabytes.
-        let store = match payload.content_length() {
-            ..=SMALL_FILE_BYTES => &self.shared.store,
-            _ => &self.shared.uploads,
-        };
+        let store = &self.shared.store;
         let put = store.put_opts(object, payload.clone(), PutMode::Create.into());
         self.runtime().block_on(put).map(drop)
     }

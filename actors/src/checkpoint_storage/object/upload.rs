@@ -10,7 +10,7 @@ pub(super) const PART_SIZE: usize = 16 << 20;
 /// Parts of one file that are sent at the same time.
 const CONCURRENT_PARTS: usize = 4;
 /// Maximum size of a file that needs no more time than any other request.
-pub(super) const SMALL_FILE_BYTES: usize = 1 << 20;
+const SMALL_FILE_BYTES: usize = 1 << 20;
 
 /// A file that is being uploaded: with one request if it is small, otherwise in parts that are sent while it is
 /// produced.

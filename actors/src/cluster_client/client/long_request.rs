@@ -4,13 +4,16 @@ use super::{CallError, JobManagers, decode, encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::mpsc::{RecvTimeoutError, channel};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{io, thread};
 use ureq::Body;
-use ureq::http::{Method, Response};
+use ureq::http::{Method, Response, StatusCode};
 
 /// The time between two checks whether the JobManager is still there.
 const CHECK_INTERVAL: Duration = Duration::from_millis(if cfg!(test) { 10 } else { 5_000 });
+
+/// The longest wait for a JobManager that knows no leader. If it is cut off from the others, it never sees the checkpoint.
+const MAX_LEADERLESS_TIME: Duration = CHECK_INTERVAL.saturating_mul(12);
 
 impl JobManagers {
     /// Sends a POST request like [`JobManagers::post`], but waits for as long as the JobManager answers other requests.
@@ -32,12 +35,18 @@ impl JobManagers {
         let waiting = agent.clone();
         thread::Builder::new().spawn(move || drop(sender.send(waiting.run(request))))?;
 
+        let mut led = Instant::now();
         loop {
             match answered.recv_timeout(CHECK_INTERVAL) {
                 Ok(answer) => return answer,
                 // The connection to a machine that was lost may stay open for ever.
                 Err(RecvTimeoutError::Timeout) => {
-                    agent.run(self.request(Method::GET, url, "/config").body(())?)?;
+                    let check = agent.run(self.request(Method::GET, url, "/config").body(())?)?;
+                    if check.status() != StatusCode::SERVICE_UNAVAILABLE {
+                        led = Instant::now();
+                    } else if led.elapsed() > MAX_LEADERLESS_TIME {
+                        return Ok(check);
+                    }
                 }
                 Err(RecvTimeoutError::Disconnected) => {
                     return Err(io::Error::other("the request was given up").into());
@@ -53,21 +62,26 @@ mod tests {
     use std::io::{BufRead, BufReader, Write};
     use std::net::{TcpListener, TcpStream};
 
-    /// Accepts requests until one has this method.
-    fn accept(listener: &TcpListener, method: &str) -> TcpStream {
-        loop {
-            let (connection, _) = listener.accept().unwrap();
-            let lines = BufReader::new(&connection).lines().map(Result::unwrap);
-            let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-            if head[0].starts_with(method) {
-                return connection;
-            }
-            answer(&connection);
-        }
+    /// Accepts a request, and returns it with its method.
+    fn accept(listener: &TcpListener) -> (TcpStream, String) {
+        let (connection, _) = listener.accept().unwrap();
+        let lines = BufReader::new(&connection).lines().map(Result::unwrap);
+        let head: String = lines.take_while(|line| !line.is_empty()).collect();
+        (connection, head.split(' ').next().unwrap().to_owned())
     }
 
-    fn answer(mut connection: &TcpStream) {
-        let response = "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 1\r\n\r\n7";
+    /// Answers all further requests with this status.
+    fn answer_checks(listener: TcpListener, status: u16) {
+        thread::spawn(move || {
+            loop {
+                answer(&accept(&listener).0, status);
+            }
+        });
+    }
+
+    fn answer(mut connection: &TcpStream, status: u16) {
+        let response =
+            format!("HTTP/1.1 {status} Answer\r\nConnection: close\r\nContent-Length: 1\r\n\r\n7");
         connection.write_all(response.as_bytes()).unwrap();
     }
 
@@ -79,8 +93,15 @@ mod tests {
         managers.patience = Duration::ZERO;
         let client = thread::spawn(move || managers.post_and_wait("/slow", &()));
 
-        let waiting = accept(&listener, "POST");
-        (0..20).for_each(|_| answer(&accept(&listener, "GET")));
+        // On a busy machine, a check may overtake the request.
+        let waiting = loop {
+            let (connection, method) = accept(&listener);
+            if method == "POST" {
+                break connection;
+            }
+            answer(&connection, 200);
+        };
+        (0..20).for_each(|_| answer(&accept(&listener).0, 200));
         end(listener, &waiting);
         client.join().unwrap()
     }
@@ -88,11 +109,13 @@ mod tests {
     #[test]
     fn a_request_waits_as_long_as_its_jobmanager_answers_others() {
         let answered = post(|listener, waiting| {
-            answer(waiting);
-            // Further checks may come before the client has read that.
-            thread::spawn(move || accept(&listener, "none"));
+            answer(waiting, 200);
+            answer_checks(listener, 200);
         });
         assert_eq!(answered.unwrap(), 7);
+
+        let cut_off = post(|listener, _| answer_checks(listener, 503));
+        assert!(matches!(cut_off, Err(CallError::NoLeader { .. })), "{cut_off:?}");
 
         let lost = post(|listener, _| drop(listener));
         assert!(matches!(lost, Err(CallError::Unreachable { .. })), "{lost:?}");

@@ -27,16 +27,39 @@ impl Supervisor {
         }
     }
 
-    /// Gives subtasks more time to stop after a failure while they load, spill or free their state, and advance.
+    /// Gives subtasks more time to stop while they load, save or free their state.
     fn wait_for_progress(&mut self) {
-        let Some(deadline) = self.give_up_at.as_mut().filter(|_| !self.cancelled) else {
+        // Nobody needs the state of a job that is cancelled while it loads.
+        if self.cancelled && self.unopened > 0 {
             return;
-        };
+        }
 
-        let mut latest = 0;
-        self.stats.each(|_, _, stats| latest = latest.max(stats.turn_began.load(Relaxed)));
-        let advanced = self.began + Duration::from_nanos(latest);
-        *deadline = (advanced + self.patience.stop).max(*deadline);
+        let later = Some(Instant::now() + self.patience.stop);
+        if self.give_up_at.is_some() && self.is_any_working(|_| true) {
+            self.give_up_at = later;
+        }
+
+        let region = self.failed_region.as_ref().filter(|region| region.give_up_at.is_some());
+        if region.is_some_and(|region| self.is_any_working(|task| region.tasks.contains(&task)))
+            && let Some(region) = &mut self.failed_region
+        {
+            region.give_up_at = later;
+        }
+    }
+
+    /// Returns `true` if a subtask of these tasks is in a turn that has begun or advanced since the order to stop, and that is
+    /// not overdue. One that was stuck before doesn't count.
+    fn is_any_working(&self, is_stopped: impl Fn(TaskId) -> bool) -> bool {
+        let mut is_working = false;
+        self.stats.each(|vertex, subtask, stats| {
+            let task = self.job.vertices[vertex].task;
+            let advanced = self.began + Duration::from_nanos(stats.turn_began.load(Relaxed));
+            is_working |= is_stopped(task)
+                && self.alive[task.0 as usize].get(subtask) == Some(&true)
+                && advanced > self.stop_ordered
+                && advanced.elapsed() < self.patience.turn;
+        });
+        is_working
     }
 
     /// Fails the job if a turn takes too long, and gives up on subtasks that don't stop.

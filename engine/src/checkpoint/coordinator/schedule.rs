@@ -3,6 +3,7 @@
 use super::pending::{Pending, Purpose, Stage};
 use super::{Coordinator, Life};
 use crate::checkpoint::barrier::{AlignmentType, BarrierKind};
+use crate::checkpoint::progress::Evidence;
 use crate::checkpoint::protocol::{Action, Publication, RequestId, SavepointKind, SubtaskRef};
 use crate::time::Timestamp;
 use std::time::Duration;
@@ -60,10 +61,18 @@ impl<F: Clone> Coordinator<F> {
 
     /// Gives the checkpoints that wait for a subtask their whole timeout again. It may still work for an earlier one, whose
     /// files they will name.
-    pub(super) fn extend_timeouts(&mut self, subtask: SubtaskRef, now: Timestamp) {
-        // No record flows during a pause, so it has a shorter timeout.
-        let pause = self.pause.filter(|pause| pause.is_triggered());
-        let timeout = pause.map_or(self.settings.timeout, |pause| pause.timeout);
+    pub(super) fn extend_timeouts(
+        &mut self,
+        subtask: SubtaskRef,
+        evidence: Evidence,
+        now: Timestamp,
+    ) {
+        // No record flows during a pause, so it has a shorter timeout, and doesn't wait for a bucket that may hang.
+        let timeout = match self.pause.filter(|pause| pause.is_triggered()) {
+            None => self.settings.timeout,
+            Some(pause) if evidence == Evidence::Seen => pause.timeout,
+            Some(_) => return,
+        };
 
         for pending in &mut self.pending {
             if !pending.snapshots.contains_key(&subtask) {

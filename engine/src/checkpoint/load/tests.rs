@@ -1,8 +1,9 @@
 //! Checkpoints are found and loaded, and each kind of damage is named.
 
 use super::*;
+use crate::checkpoint::incremental::{FilesIndex, IncrementalSnapshot};
 use crate::checkpoint::prefix_storage::PrefixStorage;
-use crate::checkpoint::restore::{OperatorShare, RestoredGroup};
+use crate::checkpoint::restore::RestoredGroup;
 use crate::checkpoint::snapshot::{KeyGroupSnapshot, OperatorSnapshot, StateKind, StateSnapshot};
 use crate::checkpoint::writer::write_snapshot_to;
 use crate::checkpoint::{Barrier, FilesOrigin, Timing, publish, publish_to, write_image};
@@ -274,8 +275,40 @@ fn only_the_first_copy_of_broadcast_state_is_read() {
     assert_eq!(job.all_elements("source", "rules").len(), 1);
     assert_eq!(job.all_elements("source", "splits"), [[0], [1], [2]]);
 
-    let shares = HashMap::from([("source".to_owned(), OperatorShare { groups: 0..1, of: 128 })]);
+    let shares = HashMap::from([("source".to_owned(), 0..1)]);
     let share = job.reduced_to(&shares, 1_000).expect("it is small");
     let mut last = share.operator("source", 2, 3, 128).expect("it fits").expect("it was saved");
     assert_eq!(last.elements("rules", StateKind::Broadcast, "u8").expect("it fits"), [[7; 100]]);
+}
+
+#[test]
+fn a_share_has_only_the_manifests_of_its_key_groups() {
+    let storage = MemoryStorage::default();
+    let id = CheckpointId(1);
+    let mut metadata = CheckpointMetadata::new(id, BarrierKind::Checkpoint, "job");
+    for (subtask, groups) in [(0, (0, 63)), (1, (64, 127))] {
+        let mut image = image(1, subtask);
+        let states = &mut image.operators[0].states;
+        let index = FilesIndex { groups: Some(groups), ..FilesIndex::default() };
+        let files =
+            IncrementalSnapshot { index, manifest: vec![subtask as u8], ..Default::default() };
+        let data = StateData::Files(files);
+        let keyed = StateSnapshot {
+            name: "keyed".to_owned(),
+            kind: StateKind::Keyed,
+            data,
+            ..states[0].clone()
+        };
+        states.insert(0, keyed);
+        metadata.subtasks.push(write_image(&storage, id, &image).expect("writes"));
+    }
+    publish(&storage, &metadata).expect("publishes");
+
+    let groups = HashMap::from([("source".to_owned(), 64..128)]);
+    let job = load_share(&storage, CheckpointSelector::Id(id), &groups).expect("loads").job;
+    assert_eq!(job.all_elements("source", "splits"), [[0], [1]]);
+
+    let all = job.operator("source", 0, 1, 128).expect("it fits").expect("it was saved");
+    let files = all.files("keyed").expect("it has some");
+    assert_eq!(Vec::from_iter(files.images.iter().map(|image| &image.manifest)), [&[1]]);
 }

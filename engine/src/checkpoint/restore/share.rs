@@ -6,33 +6,34 @@ use crate::checkpoint::snapshot::{OperatorSnapshot, StateData, StateKind, StateS
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 
-/// The part of an operator that runs in one process.
-pub(crate) struct OperatorShare {
-    /// The key groups of its subtasks there, among `of`.
-    pub groups: Range<u32>,
-    pub of: u32,
-}
+/// The key groups of a checkpoint in which the subtasks of one process may find their keys, by the uid of each operator.
+pub type SavedGroups = HashMap<String, Range<u32>>;
 
 impl RestoredJob {
+    /// Returns the saved key groups that may hold the keys of an operator's `groups`, of which it has `present` in all.
+    pub(crate) fn saved_groups(
+        &self,
+        uid: &str,
+        groups: Range<u32>,
+        present: u32,
+    ) -> Option<Range<u32>> {
+        let saved = self.operators.get(uid)?.first()?.max_parallelism;
+        Some(self.placement.saved_groups(groups, present, saved))
+    }
+
     /// Returns the job without the data that these operators' subtasks don't read. All states stay, also empty ones: their
     /// presence has a meaning. Returns `None` if the rest has more than `max_bytes` in memory.
-    pub(crate) fn reduced_to(
-        &self,
-        shares: &HashMap<String, OperatorShare>,
-        max_bytes: u64,
-    ) -> Option<RestoredJob> {
+    pub fn reduced_to(&self, shares: &SavedGroups, max_bytes: u64) -> Option<RestoredJob> {
         let mut budget = max_bytes;
         let mut operators = HashMap::new();
         for (uid, images) in &self.operators {
-            let Some(share) = shares.get(uid) else {
+            let Some(groups) = shares.get(uid) else {
                 continue;
             };
 
             let mut reduced = Vec::with_capacity(images.len());
             let mut broadcasts = HashSet::new();
             for image in images {
-                let saved = image.max_parallelism;
-                let groups = self.placement.saved_groups(share.groups.clone(), share.of, saved);
                 let needs = Needs { groups, broadcasts: &broadcasts };
                 reduced.push(needs.of_image(image, &mut budget)?);
 
@@ -56,7 +57,7 @@ impl RestoredJob {
 /// The parts that a process needs of the snapshot of one old subtask.
 struct Needs<'a> {
     /// The saved key groups.
-    groups: Range<u32>,
+    groups: &'a Range<u32>,
     /// The broadcast states that an earlier subtask has, too. Its copy stands for all.
     broadcasts: &'a HashSet<&'a str>,
 }
@@ -90,9 +91,9 @@ impl Needs<'_> {
                 spend(needed.clone().map(|saved| saved.bytes.len() as u64).sum())?;
                 StateData::Groups(needed.cloned().collect())
             }
-            StateData::Stored(stored) => StateData::Stored(stored.within(&self.groups)),
+            StateData::Stored(stored) => StateData::Stored(stored.within(self.groups)),
             StateData::Files(files)
-                if state.kind == StateKind::Keyed && !files.index.has_any(&self.groups) =>
+                if state.kind == StateKind::Keyed && !files.index.has_any(self.groups) =>
             {
                 StateData::Files(IncrementalSnapshot::default())
             }

@@ -1,13 +1,14 @@
 //! Tests that the timeout of a checkpoint counts time without progress.
 
 use super::*;
+use crate::checkpoint::progress::Evidence;
 
 fn is_aborted(actions: &Actions, n: u64) -> bool {
     actions.contains(&Action::Notify(Notice::Aborted { id: id(n) }))
 }
 
 fn advance(rig: &mut Rig, now: i64, subtask: u32) -> Actions {
-    rig.at(now, Event::SnapshotAdvanced { subtask: who(subtask) })
+    rig.at(now, Event::SnapshotAdvanced { subtask: who(subtask), evidence: Evidence::Seen })
 }
 
 #[test]
@@ -35,6 +36,7 @@ fn the_pause_of_a_handover_lasts_as_long_as_it_advances_within_its_own_timeout()
     rig.coordinator.pause(Timestamp(0), Duration::from_millis(500));
     rig.tick(0);
     advance(&mut rig, 400, 0);
-    assert!(!is_aborted(&rig.tick(899), 1));
+    let waits = Event::SnapshotAdvanced { subtask: who(0), evidence: Evidence::Presumed };
+    assert!(!is_aborted(&rig.at(899, waits), 1));
     assert!(is_aborted(&rig.tick(900), 1));
 }
