@@ -15,6 +15,7 @@ $(ALL_FEATURES): export ROCKSDB_COMPILE = $(shell [ -e $(ROCKSDB)/librocksdb.so 
 # `--workspace` everywhere, as another selection of packages may ask for other features of a
 # dependency and would compile it twice.
 ALL := --profile ci --workspace
+NO_SQL := $(ALL) --exclude engine-docs --exclude tidegate-sql
 FAST := --release --workspace
 
 # Tests and examples are compiled without optimisation.
@@ -229,14 +230,17 @@ worker-memory: setup ## Run ten workers behind a slow receiver for MINUTES=n, an
 	cargo build $(FAST) --example floods
 	TIDEGATE_BUDGET_WORKERS=10 TIDEGATE_BUDGET_SECONDS=$$((60 * $(or $(MINUTES),10))) cargo test $(FAST) --test recovery -- --nocapture stay_within_their_memory
 
-growth: setup ## Count the bytes, requests, threads and memory of a job, at one size and at ten times its width, state and age
-	program=$$(.ci/example accounts full) && TIDEGATE_GROWTH=$$program \
-	  cargo test $(ALL) --test recovery -- --include-ignored --nocapture --quiet --test-threads 1 growth::
+# TIDEGATE_GROWTH names the optimised example `accounts`, if it is built already.
+GROWTH = program=$${TIDEGATE_GROWTH:-$$(.ci/example accounts full)} && cargo build $(NO_SQL) --bins --example accounts \
+  && TIDEGATE_GROWTH=$$program cargo test $(NO_SQL)
 
+growth: setup ## Count the bytes, requests, threads and memory of a job, at one size and at ten times its width, state and age
+	@$(GROWTH) --test recovery -- --include-ignored --nocapture --quiet --test-threads 1 growth::
+
+growth-cluster: export TIDEGATE_GROWTH_MEGABYTES = $(MEGABYTES)
+growth-cluster: export TIDEGATE_GROWTH_CHECKPOINTS = $(CHECKPOINTS)
 growth-cluster: setup ## Change a job on 50 TaskManagers and one with MEGABYTES=n of state, and age one by CHECKPOINTS=n; or only CASE=a_wide, a_large or age
-	cargo build $(ALL) --bins
-	program=$$(.ci/example accounts full) && TIDEGATE_GROWTH=$$program TIDEGATE_GROWTH_MEGABYTES='$(MEGABYTES)' TIDEGATE_GROWTH_CHECKPOINTS='$(CHECKPOINTS)' \
-	  cargo test $(ALL) --test cluster -- --ignored --nocapture --quiet --test-threads 1 growth::$(CASE)
+	@$(GROWTH) --test cluster -- --ignored --nocapture --quiet --test-threads 1 growth::$(CASE)
 
 backlog: setup ## Copy MEGABYTES=n from Kafka to PostgreSQL and Kafka on a TaskManager with 300 MB; a restart is an error
 	cargo build $(ALL) --bins --example backlog
@@ -264,8 +268,8 @@ semver: setup ## Compare the public API with that of the released version (cargo
 	@.ci/semver
 
 upgrade-test: setup ## Replace the processes and the job of a cluster of the released version with today's, one by one
-	released=$$(.ci/released) && cargo build $(ALL) --exclude engine-docs --exclude tidegate-sql --bins --example visits && TIDEGATE_RELEASED=$$released \
-	  cargo test $(ALL) --exclude engine-docs --exclude tidegate-sql --test cluster -- --ignored --nocapture --test-threads 1 handovers::released::
+	released=$$(.ci/released) && cargo build $(NO_SQL) --bins --example visits && TIDEGATE_RELEASED=$$released \
+	  cargo test $(NO_SQL) --test cluster -- --ignored --nocapture --test-threads 1 handovers::released::
 
 advisories: setup ## Look for known vulnerabilities of the dependencies; needs the network
 	@.ci/deny advisories

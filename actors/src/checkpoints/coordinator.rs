@@ -61,6 +61,8 @@ pub struct CheckpointCoordinator {
     /// the job.
     publications_finished: Box<dyn Fn(bool)>,
     handover: Handover,
+    /// The requests that wait while the subtasks load their state, which may outlast any timeout. `None` afterwards.
+    early_requests: Option<Vec<Event<SubtaskFile>>>,
 }
 
 struct Request {
@@ -110,6 +112,7 @@ impl CheckpointCoordinator {
             deletion_planned: false,
             publications_finished: Box::new(publications_finished),
             handover,
+            early_requests: Some(Vec::new()),
         }
     }
 
@@ -127,6 +130,12 @@ impl CheckpointCoordinator {
     }
 
     fn handle_event(&mut self, event: Event<SubtaskFile>, ctx: &mut Context<Self>) {
+        if let Some(early) = &mut self.early_requests
+            && matches!(event, Event::CheckpointRequested | Event::SavepointRequested { .. })
+        {
+            return early.push(event);
+        }
+
         let now = self.clock.monotonic();
         self.core.set_wall_clock(now, self.clock.now());
 
@@ -139,6 +148,13 @@ impl CheckpointCoordinator {
 
         self.board.publish(self.number.attempt, self.core.history());
         self.set_timer(now, ctx);
+    }
+
+    /// Handles the requests that have waited for the subtasks to start, or to fail.
+    fn handle_early_requests(&mut self, ctx: &mut Context<Self>) {
+        for request in self.early_requests.take().into_iter().flatten() {
+            self.handle_event(request, ctx);
+        }
     }
 
     /// Logs the checkpoints that have ended or were triggered since `before`.
@@ -452,5 +468,6 @@ impl Handler<AttemptFailed> for CheckpointCoordinator {
 
     fn handle(&mut self, AttemptFailed(subtask): AttemptFailed, ctx: &mut Self::Context) {
         self.handle_event(Event::SubtaskGone { subtask }, ctx);
+        self.handle_early_requests(ctx);
     }
 }

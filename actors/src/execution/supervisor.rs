@@ -233,12 +233,13 @@ impl Supervisor {
         let AttemptNumber { run, attempt } = self.number;
         tracing::debug!(job = self.job.name, run, attempt, "all subtasks are open");
 
+        // The coordinator first: it discards what restarted subtasks report before it knows of their start.
+        if let Some(coordinator) = &self.coordinator {
+            coordinator.do_send(SubtasksStarted);
+        }
         let tasks = std::mem::take(&mut self.starting);
         for task in &tasks {
             self.directory.order(*task, usize::MAX, &Order::Start);
-        }
-        if let Some(coordinator) = &self.coordinator {
-            coordinator.do_send(SubtasksStarted);
         }
 
         // After the restart of a pipelined region, the job has never stopped running.

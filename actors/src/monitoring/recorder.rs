@@ -5,7 +5,7 @@ use crate::monitoring::figures::{
     CheckpointSummary, EdgeFigures, EventTime, JobFigures, RunningCheckpoint, SubtaskFigures,
     VertexFigures, rounded,
 };
-use crate::monitoring::journal::EventKind;
+use crate::monitoring::journal::{EventKind, JobStatus};
 use crate::monitoring::ranges::SubtaskRanges;
 use crate::monitoring::telemetry::Telemetry;
 use crate::pressure::{
@@ -141,7 +141,12 @@ impl Recorder {
             cores: self.cores,
         };
         let (found, obstacle) = diagnose_with_obstacle(&self.telemetry.job, &interval);
-        let pace = self.diagnose_pace(found, &subtasks, &checkpoints, now, at);
+        let pace = if status == JobStatus::Initializing && !found.problem {
+            let text = "The job is starting: its subtasks open, and load their state.".to_owned();
+            Diagnosis { text, ..Diagnosis::default() }
+        } else {
+            self.diagnose_pace(found, &subtasks, &checkpoints, now, at)
+        };
         let failure = self.telemetry.journal.latest_failure();
         let end = diagnose_end(&self.telemetry.job, status, failure, at);
 

@@ -13,7 +13,6 @@ fn change_all(job: &mut Job, parallelism: u32, most_for_rescale: f64) {
 
     job.add_taskmanagers(job.size.taskmanagers);
     assert!(job.measure("upgrade", Job::upgrade) <= 1.2);
-    job.check_all_accounts();
 }
 
 #[test]
@@ -22,6 +21,7 @@ fn a_wide_job_reads_its_state_once_in_each_change() {
     let size = Size { taskmanagers: 50, parallelism: 200, accounts: 2_000_000, bytes: 100 };
     let mut job = Job::start(size, &["--state-backend=memory", "--checkpoint-interval=5000"]);
     change_all(&mut job, 180, 1.2);
+    job.check_all_accounts();
 }
 
 #[test]
@@ -34,6 +34,8 @@ fn a_large_job_reads_its_state_once_in_each_change() {
         let mut job = Job::start(size, &["--state-backend=rocksdb", "--checkpoint-interval=5000"]);
         change_all(&mut job, 3, 2.0);
 
+        // The check empties each account. Writing all of them again would take six times the state on the disk.
+        job.size.bytes = 0;
         let savepoint = job.stop_with_savepoint();
         assert!(job.measure("savepoint", |job| job.resume_from(&savepoint)) <= 1.2);
         job.check_all_accounts();

@@ -106,6 +106,8 @@ fn the_share_of_a_worker_has_the_output_that_waits_in_the_checkpoint() {
 fn workers_that_survive_a_failure_fetch_nothing_again() {
     for size in sizes() {
         let mut job = Job::filled(Backend::RocksDb, size);
+        assert!(job.listed_bytes() > job.state_bytes() / 2, "shared files count");
+
         let lost = 1.0 / f64::from(size.workers);
         assert!(job.lose_a_worker() <= lost + 0.1);
         job.finish(&[]);

@@ -8,6 +8,7 @@ mod golden;
 mod job;
 mod large;
 mod ledger;
+mod loading;
 mod options;
 mod pace;
 mod parameters;

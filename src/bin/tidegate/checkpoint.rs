@@ -198,18 +198,26 @@ fn list(all: &[Found], as_json: bool) -> Result<Report, CheckpointError> {
             (true, Some(_)) => "yes",
         };
 
+        // Unlike a savepoint, a checkpoint has files outside of its folder.
+        let (files, size) = match metadata.as_ref().filter(|m| m.kind == BarrierKind::Checkpoint) {
+            Some(m) if m.base.is_some() || !m.shared.is_empty() => {
+                (m.all_subtasks().count() + m.shared.len(), m.bytes())
+            }
+            _ => (listed.files, listed.bytes),
+        };
+
         table.row([
             listed.id.to_string(),
             kind_name(kind).to_owned(),
             time.to_string(),
-            bytes(listed.bytes),
-            listed.files.to_string(),
+            bytes(size),
+            files.to_string(),
             complete.to_owned(),
             found.location(),
         ]);
         values.push(json!({
-            "id": listed.id, "kind": kind_name(kind), "time": time, "bytes": listed.bytes,
-            "files": listed.files, "complete": complete == "yes", "folder": found.location(),
+            "id": listed.id, "kind": kind_name(kind), "time": time, "bytes": size,
+            "files": files, "complete": complete == "yes", "folder": found.location(),
             "job": metadata.map(|m| m.job),
         }));
     }

@@ -155,9 +155,13 @@ impl Handler<SubtasksStarted> for CheckpointCoordinator {
     type Result = ();
 
     fn handle(&mut self, _: SubtasksStarted, ctx: &mut Self::Context) {
+        // Only a pipelined region that has restarted starts a second time.
+        if self.early_requests.is_none() {
+            return self.handle_event(Event::SubtasksReplaced, ctx);
+        }
+
         let interval = self.core.settings().interval;
         let now = self.clock.monotonic();
-
         if let Some(since) = self.handover.interval_start.take() {
             self.core.set_due(now + first_delay(interval, since.elapsed()));
             self.handover.hurries_until = now + HURRY_TIME;
@@ -165,6 +169,7 @@ impl Handler<SubtasksStarted> for CheckpointCoordinator {
             self.core.set_due(now + interval);
         }
         self.handle_event(Event::Tick, ctx);
+        self.handle_early_requests(ctx);
     }
 }
 

@@ -5,10 +5,9 @@ use super::running::{PUBLICATION_TIMEOUT, RunningAttempt};
 use super::{AttemptHistory, Attempts};
 use crate::execution::supervisor::{PipelinedRegionAnswer, PipelinedRegionEvent};
 use crate::monitoring::telemetry::Telemetry;
-use crate::protocol::CheckpointEvent;
 use crate::system::blocking::blocking;
 use std::time::Duration;
-use tidegate_engine::checkpoint::{Decision, Event};
+use tidegate_engine::checkpoint::Decision;
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::graph::TaskId;
 use tokio::time::timeout;
@@ -165,9 +164,6 @@ impl Attempts<'_> {
         // before their addresses are known.
         attempt.supervisor.do_send(PipelinedRegionAnswer::Restarted { attempt: number });
         self.rebuild_pipelined_region(region, number, attempt, state);
-        if let Some(coordinator) = &attempt.coordinator {
-            coordinator.do_send(CheckpointEvent(Event::SubtasksReplaced));
-        }
         attempt.published = None;
     }
 }

@@ -1,7 +1,7 @@
 //! Runs the example `accounts` with its checkpoints in a bucket that counts.
 
 use integration_tests::growth::{Usage, accounts};
-use integration_tests::processes::{Running, children, rebuild};
+use integration_tests::processes::{Running, children, command, rebuild, run_command};
 use integration_tests::s3_mock::{BUCKET, MockS3};
 use integration_tests::until;
 use std::collections::BTreeMap;
@@ -136,6 +136,20 @@ impl Job {
 
     pub fn state_bytes(&self) -> usize {
         self.metadata(&self.newest_folder()).expect("there is a checkpoint").bytes() as usize
+    }
+
+    /// Returns the size of the newest checkpoint according to `tidegate checkpoint list`.
+    pub fn listed_bytes(&self) -> usize {
+        let mut list = Command::new(command());
+        list.args([
+            "checkpoint",
+            "list",
+            "--json",
+            &format!("s3://{BUCKET}/{}", self.newest_folder()),
+        ]);
+        let listed = run_command(list.envs(self.bucket.environment())).well();
+        let listed: serde_json::Value = serde_json::from_str(&listed).expect("it is JSON");
+        listed[0]["bytes"].as_u64().expect("it has a size") as usize
     }
 
     pub fn key_groups(&self) -> u32 {
