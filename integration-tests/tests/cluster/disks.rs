@@ -14,12 +14,13 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-/// Moves a folder to a disk of 24 MiB. The test has mounts of its own, which end with it.
+/// Moves a folder to a disk of 3 MiB. On a larger one, RocksDB would reserve room for thousands of changes. The test has mounts
+/// of its own, which end with it.
 fn move_to_small_disk(folder: &Path) {
     let aside = folder.with_extension("aside");
     fs::rename(folder, &aside).expect("it is there");
     fs::create_dir(folder).expect("there is room");
-    let size = c"size=24m";
+    let size = c"size=3m";
     mount("tmpfs", folder, "tmpfs", MountFlags::empty(), size).expect("a user may mount this here");
     let mut copy = Command::new("cp");
     let copied = copy.arg("-a").arg(aside.join(".")).arg(folder).status();
