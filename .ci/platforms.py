@@ -52,17 +52,23 @@ def isolate():
         # Without a fixed hardware address, a bridge changes it whenever pods come and go.
         run(f"ip link add net{n} address 02:00:00:00:00:1{n} type bridge; ip address add 10.244.{n}.1/24 dev net{n}; ip link set net{n} up")
     run(f"ip route add {SERVICES} dev net0; ip route add blackhole 10.244.0.0/16")
+    resolver = Path("/etc/resolv.conf").resolve()
+    if not resolver.exists():  # a link into /run
+        write(resolver, "")
+    run(replace_system_files(WORK))
+
+
+def replace_system_files(home: Path) -> str:
+    """Returns the commands that mount files in `home` over some of the machine.
+
+    Each node needs its own: a kubelet ends if it reads a setting that another one is just writing.
+    """
     replaced = {
         "/etc/resolv.conf": f"nameserver {CONTROL_PLANE}\nsearch tidegate.svc.cluster.local cluster.local\n",
         # Kubelet would change these settings for the whole machine.
         **{f"/proc/sys/{name}": "0" for name in ("vm/overcommit_memory", "vm/panic_on_oom", "kernel/panic", "kernel/panic_on_oops")},
     }
-    mounts = "\n".join(f"mount --bind {write(f'system{path}', text)} {path}" for path, text in replaced.items())
-    resolver = Path("/etc/resolv.conf").resolve()
-    if not resolver.exists():  # a link into /run
-        write(resolver, "")
-    run(mounts)
-    return mounts
+    return "\n".join(f"mount --bind {write(home / f'system{path}', text)} {path}" for path, text in replaced.items())
 
 
 def build_image(tag, program, *arguments):
@@ -126,7 +132,7 @@ def add_volumes(count):
     run("kubectl create -f -", json.dumps({"apiVersion": "v1", "kind": "List", "items": volumes}))
 
 
-def start_node(n, mounts):
+def start_node(n):
     home, group = WORK / f"node-{n}", f"/{WORK.name}/node-{n}"
     for hierarchy in run("findmnt --list --noheadings --types cgroup,cgroup2 --output TARGET").split():
         os.makedirs(hierarchy + group, exist_ok=True)
@@ -149,7 +155,7 @@ def start_node(n, mounts):
         "volumeStatsAggPeriod": "5s",
     })
     boot = f"""
-        {mounts}
+        {replace_system_files(home)}
         mkdir {home}/lib {home}/log
         mount -t tmpfs run /run; mount --bind {home}/lib /var/lib; mount --bind {home}/log /var/log; mount --make-rshared /
         containerd --config {containerd} &
@@ -171,13 +177,13 @@ def main():
         (WORK / "bin" / tool.name).symlink_to(tool)
     os.environ.update(TIDEGATE_PLATFORMS=str(WORK), KUBECONFIG=str(KUBECONFIG), KUBECACHEDIR=str(WORK / "cache"),
                       DOCKER_HOST="unix:///run/docker.sock", PATH=f"{WORK}/bin:{os.environ['PATH']}")
-    mounts = isolate()
+    isolate()
     start_api_server()
     start_docker()
     start_controllers()
     add_volumes(12)
     for n in NODES:
-        start_node(n, mounts)
+        start_node(n)
     wait_for("kubectl wait --for=condition=Ready --timeout=5s " + " ".join(f"node/node-{n}" for n in NODES))
     command = subprocess.Popen(sys.argv[4:])
     # The first process also has to wait for orphans.
