@@ -45,6 +45,11 @@ impl GroupSet {
         self.0.get(group as usize / 64).is_some_and(|word| word >> (group % 64) & 1 == 1)
     }
 
+    /// Returns the number of key groups.
+    pub fn count(&self) -> u64 {
+        self.0.iter().map(|word| u64::from(word.count_ones())).sum()
+    }
+
     /// Adds the key groups of `other`.
     pub fn extend(&mut self, other: &GroupSet) {
         other.iter().for_each(|group| self.insert(group));

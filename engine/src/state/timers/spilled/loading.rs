@@ -7,6 +7,8 @@ use crate::state::timers::encoded::{EncodedTimer, end_of};
 
 /// Timers that are loaded at once if they fit into a quarter of the memory limit.
 const LOAD_SIZE: u64 = 4096;
+/// The same for each key group. A load seeks once in each of them, which costs as much as reading dozens of timers.
+const LOAD_SIZE_PER_GROUP: u64 = 64;
 /// Timers that are loaded at once if they fit into a 64th of the memory limit.
 const MAX_LOAD_SIZE: u64 = 16_384;
 
@@ -17,7 +19,8 @@ impl SpilledTimers {
     /// Returns the number of timers to load at once, and to keep when memory is short.
     pub(super) fn load_size(&self) -> usize {
         let fit = self.store.reservation.memory().limit() / TIMER_BYTES as u64;
-        let size = (fit / 4).clamp(4, LOAD_SIZE);
+        let wanted = LOAD_SIZE.max(LOAD_SIZE_PER_GROUP * self.groups.count());
+        let size = (fit / 4).clamp(4, wanted);
         size.max((fit / 64).min(MAX_LOAD_SIZE)) as usize
     }
 
@@ -113,5 +116,30 @@ impl SpilledTimers {
             }
             Ok(())
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::checkpoint::backing_store::StateMemory;
+    use crate::hash::key_hash;
+    use crate::testing::MapBacking;
+
+    #[test]
+    fn a_load_finds_many_timers_for_each_key_group_in_which_it_seeks() {
+        const GROUPS: u32 = 1024;
+        let memory = StateMemory::new(64 << 20);
+        let mut timers = SpilledTimers::new(Box::<MapBacking>::default(), memory.claim(), GROUPS);
+        timers.horizon = Some(EncodedTimer::new(i64::MIN, 0, &[]));
+        for at in 0..100_000 {
+            timers.register(at, key_hash(&at), &at, None).expect("registers");
+        }
+        timers.evict_far().expect("evicts");
+
+        timers.load_next().expect("loads");
+
+        let per_group = timers.near.len() / GROUPS as usize;
+        assert!((24..=64).contains(&per_group), "{per_group} timers for each key group");
     }
 }
