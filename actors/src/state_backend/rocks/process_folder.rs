@@ -11,6 +11,8 @@ use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{Error, ErrorKind, Result};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::thread;
 use std::time::Duration;
 use tidegate_engine::constants;
 use tidegate_engine::hash::random;
@@ -26,6 +28,8 @@ const LOCK: &str = "lock";
 const DATABASE_LOCK: &str = "LOCK";
 /// Time in which a process has opened the database for which it created a folder.
 const OPENING_TIME: Duration = Duration::from_secs(60);
+/// Time between two searches for the folders of processes that have ended.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 /// Attempts to create a folder that no other process deletes before it is locked.
 const ATTEMPTS: u32 = 10;
 /// The types of file systems in memory: tmpfs and ramfs.
@@ -39,6 +43,8 @@ pub(super) struct ProcessFolder {
     _lock: File,
     /// Keeps systemd-tmpfiles from deleting old files, which skips a locked folder.
     _directory: Option<File>,
+    /// Ends the thread of [`start_sweeping`].
+    _sweeping: Sender<()>,
 }
 
 impl ProcessFolder {
@@ -107,7 +113,8 @@ impl ProcessFolder {
         }
 
         let directory = File::open(&path).ok().filter(|directory| directory.try_lock().is_ok());
-        Ok(Some(ProcessFolder { _directory: directory, path, _lock: lock }))
+        let sweeping = start_sweeping(Self::state_dir_of(&path).to_owned(), SWEEP_INTERVAL)?;
+        Ok(Some(ProcessFolder { _directory: directory, path, _lock: lock, _sweeping: sweeping }))
     }
 
     /// Returns the folder with the folders of all processes, for a path in one of them.
@@ -155,6 +162,18 @@ fn is_in_memory(folder: &Path) -> bool {
         .find(|folder| folder.exists())
         .and_then(|folder| statfs(folder).ok())
         .is_some_and(|file_system| IN_MEMORY.contains(&file_system.f_type))
+}
+
+/// Deletes unused folders at each `interval`, until the result is dropped. In an upgrade, the old process ends only
+/// after the new one has started, and its whole state would stay on the disk until the next start.
+fn start_sweeping(state_dir: PathBuf, interval: Duration) -> Result<Sender<()>> {
+    let (sweeping, ended) = channel();
+    thread::Builder::new().name("state-sweeper".into()).spawn(move || {
+        while ended.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
+            delete_unused(&state_dir);
+        }
+    })?;
+    Ok(sweeping)
 }
 
 /// Deletes the folders of processes that no longer run.
@@ -232,6 +251,25 @@ mod tests {
         assert_eq!(count(state_dir.path()), 3, "two in use, and one of others");
         drop((first, second));
         assert_eq!(count(state_dir.path()), 1);
+    }
+
+    #[test]
+    fn the_folder_of_a_process_that_ends_later_is_deleted_too() {
+        let state_dir = tempfile::tempdir().expect("a folder");
+        let left = state_dir.path().join(format!("{PREFIX}{:016x}", 1));
+        fs::create_dir_all(left.join("state-1")).expect("creates");
+        let lock = File::create(left.join(LOCK)).expect("creates");
+        lock.lock().expect("locks");
+        let interval = Duration::from_millis(1);
+        let _sweeping = start_sweeping(state_dir.path().to_owned(), interval).expect("starts");
+
+        drop(lock);
+
+        let began = std::time::Instant::now();
+        while left.exists() {
+            assert!(began.elapsed() < Duration::from_secs(60), "the folder is still there");
+            thread::yield_now();
+        }
     }
 
     #[test]
