@@ -141,7 +141,7 @@ impl ClusterState {
             Command::RecordCopy { job, epoch, region, checkpoint } => self.record_copy(&job, epoch, region, checkpoint)?,
             Command::MoveJobs { jobs, region, activation, at } => self.move_jobs(&jobs, region, activation, at),
             Command::ForgetFolder { region, folder } => self.regions.forget_folder(&region, &folder),
-            Command::Handover { job, change, at } => self.change_handover(&job, change, at)?,
+            Command::Handover { job, change, at, notices } => self.change_handover(&job, change, at, &notices)?,
             Command::Decide { job, decision } => self.add_decision(job.as_deref(), *decision)?,
             Command::Continue { job, spec, lineage, seen, at } => self.continue_job(job, spec, lineage, seen, at)?,
         }

@@ -407,6 +407,12 @@ impl OpenContext<'_> {
         self.build.participant.restored().is_some_and(|job| job.allows_non_restored_state())
     }
 
+    /// Returns the parameters that any operator of the job had in the restored checkpoint.
+    #[doc(hidden)]
+    pub fn restored_parameters_of(&self, uid: &str) -> Option<&crate::checkpoint::SavedParameters> {
+        self.build.participant.restored()?.parameters_of(uid)
+    }
+
     /// Returns the checkpoint from which this attempt was restored; 0 for none. Names that contain it and the subtask's
     /// number differ from those of earlier attempts that a checkpoint covers.
     pub fn restored_from(&self) -> CheckpointId {

@@ -79,7 +79,7 @@ pub use load::{
 pub use lookup::{FoundEntries, Wanted};
 pub use metadata::{CheckpointMetadata, FileRef, SubtaskFile};
 pub(crate) use parameters::Millis;
-pub use parameters::{SavedParameters, StateParameters};
+pub use parameters::{Effect, SavedParameters, StateParameters};
 pub use participant::{Participant, Timing};
 pub use pending_commits::PendingCommits;
 pub use prefix_storage::PrefixStorage;

@@ -86,10 +86,22 @@ impl Job {
         Ok(())
     }
 
-    /// Returns the parameters of all operators by uid, for the metadata of a checkpoint.
+    /// Returns the parameters of all operators by uid, for the metadata of the checkpoints that follow a restored one.
     #[doc(hidden)]
-    pub fn saved_parameters(&self) -> BTreeMap<String, SavedParameters> {
-        self.resumption.to_saved(&self.graph)
+    pub fn saved_parameters(
+        &self,
+        restored: Option<&RestoredJob>,
+    ) -> BTreeMap<String, SavedParameters> {
+        self.resumption.to_saved(&self.graph, restored)
+    }
+
+    /// Describes the results that a job without conflicts drops, or starts late, if it resumes from a checkpoint.
+    #[doc(hidden)]
+    pub fn find_notices(&self, restored: &RestoredJob) -> Vec<String> {
+        (0..self.operators.len() as u32)
+            .map(OperatorId)
+            .flat_map(|operator| self.resumption.find_notices(&self.graph, operator, restored))
+            .collect()
     }
 
     /// Describes each operator, source and sink that would misread its state in a checkpoint. Changes nothing outside.

@@ -128,6 +128,12 @@ pub trait SourceReader: 'static {
         None
     }
 
+    /// Returns `true` once a reader of input without an end has emitted all that was there when it started. A join waits for
+    /// that before it looks rows up in a table.
+    fn has_caught_up(&self) -> bool {
+        true
+    }
+
     /// Returns the number of its partitions: inputs that can't have a second reader. The autoscaler starts no subtasks that
     /// would get none. 0 if the input can be divided at will. Called in each turn, so it must not block.
     fn partition_count(&self) -> u32 {

@@ -26,7 +26,7 @@ use tidegate_engine::checkpoint::history::CheckpointCounts;
 use tidegate_engine::checkpoint::storage::{checkpoint_folder, savepoint_folder};
 use tidegate_engine::checkpoint::{
     Action, BarrierKind, CheckpointId, CheckpointMetadata, CheckpointSettings, Coordinator, Event,
-    Notice, Outcome, Publication, RequestId, SubtaskFile, SubtaskRef, retention,
+    Notice, Outcome, Publication, RequestId, SavedParameters, SubtaskFile, SubtaskRef, retention,
 };
 use tidegate_engine::clock::Clock;
 use tidegate_engine::error::Error;
@@ -40,6 +40,8 @@ const MAX_TIMER_DELAY_MS: i64 = 3_600_000;
 pub struct CheckpointCoordinator {
     core: Coordinator<SubtaskFile>,
     job: Arc<Job>,
+    /// The parameters of the operators, for the metadata.
+    parameters: BTreeMap<String, SavedParameters>,
     number: AttemptNumber,
     checkpointing: Checkpointing,
     directory: SubtaskAddresses,
@@ -76,7 +78,7 @@ impl CheckpointCoordinator {
     /// publication is pending, with `true` if a savepoint has stopped the job.
     pub(crate) fn new(
         settings: CheckpointSettings,
-        (job, number): (Arc<Job>, AttemptNumber),
+        (job, parameters, number): (Arc<Job>, BTreeMap<String, SavedParameters>, AttemptNumber),
         (checkpointing, token): (Checkpointing, Arc<FencingToken>),
         (next_id, retained): (CheckpointId, Vec<CheckpointId>),
         (directory, supervisor): (SubtaskAddresses, Addr<Supervisor>),
@@ -96,6 +98,7 @@ impl CheckpointCoordinator {
             // Every job takes a last checkpoint, as if one of its sinks needed it to commit.
             core: core.two_phase_sinks(true).retaining(retained),
             job,
+            parameters,
             number,
             checkpointing,
             directory,
@@ -295,7 +298,7 @@ impl CheckpointCoordinator {
         let Publication { id, kind, files, .. } = publication;
         let mut metadata = CheckpointMetadata::new(id, kind, self.job.name.as_str());
         metadata.graph_hash = self.job.hash();
-        metadata.parameters = Some(self.job.saved_parameters());
+        metadata.parameters = Some(self.parameters.clone());
         metadata.rewound_to = self.checkpointing.rewound_to();
         metadata.program = program::identifier().map(str::to_owned);
         metadata.attempt = self.number.attempt;

@@ -103,6 +103,9 @@ pub struct HandoverReport {
     pub step: HandoverStep,
     /// The step that follows, or the reason why the handover must be aborted.
     pub next: Result<HandoverStep, String>,
+    /// The results that the next run would drop or start late, if it has only checked the state.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notices: Vec<String>,
 }
 
 /// The latest order and result of a master.
@@ -115,6 +118,7 @@ pub(crate) struct HandoverBoard {
 #[derive(Default)]
 struct State {
     report: Option<HandoverReport>,
+    notices: Vec<String>,
     /// `true` until the job is switched to this run.
     is_next_run: bool,
     /// The checkpoint from which this run must start, although the storage may have newer ones that were never recorded.
@@ -152,8 +156,15 @@ impl HandoverBoard {
 
     /// Sets the result of an order.
     pub fn set_result(&self, order: &HandoverOrder, next: Result<HandoverStep, String>) {
-        let report = HandoverReport { run: order.run, step: order.step.clone(), next };
-        self.state.lock().report = Some(report);
+        let mut state = self.state.lock();
+        let notices = std::mem::take(&mut state.notices);
+        state.report =
+            Some(HandoverReport { run: order.run, step: order.step.clone(), next, notices });
+    }
+
+    /// Sets the notices that go with the next result.
+    pub fn set_notices(&self, notices: Vec<String>) {
+        self.state.lock().notices = notices;
     }
 
     /// Returns the result of the present order, if it has one.

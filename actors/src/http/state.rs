@@ -91,7 +91,7 @@ impl KnownStates {
 }
 
 async fn ask_for_states(telemetry: &Telemetry) -> Option<Vec<KnownState>> {
-    let parameters = telemetry.job.saved_parameters();
+    let parameters = telemetry.job.saved_parameters(None);
     let mut states = Vec::new();
 
     for task in telemetry.job.task_ids() {

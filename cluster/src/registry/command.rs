@@ -322,6 +322,9 @@ pub enum Command {
         change: HandoverChange,
         /// Time of the change.
         at: i64,
+        /// Lines that the result of a check ends with. Older JobManagers leave them out.
+        #[serde(default, skip_serializing_if = "String::is_empty")]
+        notices: String,
     },
     /// Records a decision of the autoscaler. Other commands carry it out.
     Decide {

@@ -208,10 +208,10 @@ impl JobRecord {
         Ok(())
     }
 
-    fn advance_handover(&mut self, step: HandoverStep, at: i64) {
+    fn advance_handover(&mut self, step: HandoverStep, at: i64, notices: &str) {
         match step {
             HandoverStep::Checked => {
-                let text = "the new program can resume from the job's state".to_owned();
+                let text = format!("the new program can resume from the job's state{notices}");
                 self.handovers.end(HandoverStatus::Done(text));
             }
             // The present run has resumed, and its sinks have committed more output.
@@ -305,6 +305,7 @@ impl ClusterState {
         job: &str,
         change: HandoverChange,
         at: i64,
+        notices: &str,
     ) -> Result<(), Refused> {
         let knows_lineage = self.knows_lineage();
         let record = self.running_job(job)?;
@@ -330,7 +331,7 @@ impl ClusterState {
                 if current.run == run && current.step == from =>
             {
                 let is_upgrade = !current.spec.has_program_of(&record.spec);
-                record.advance_handover(to, at);
+                record.advance_handover(to, at, notices);
 
                 let has_switched = record.run == run;
                 if is_upgrade && has_switched && knows_lineage {

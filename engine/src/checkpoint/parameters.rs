@@ -2,6 +2,7 @@
 //!
 //! The metadata of a checkpoint has those of each operator, source and sink as text. A job resumes only if it accepts them.
 
+use super::RestoredJob;
 use crate::time::millis;
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
@@ -33,7 +34,20 @@ const KIND: &str = "kind";
 pub struct StateParameters {
     parameters: Vec<Parameter>,
     is_auxiliary: bool,
+    reviews: Vec<Review>,
 }
+
+/// A consequence of resuming a changed program, although its operator can read the saved state.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// The user should know of it.
+    Notice(String),
+    /// It is refused, with the way out, unless the user allows non-restored state. Even then the operator keeps its state.
+    Loss { what: String, way_out: String },
+}
+
+type Review = Arc<dyn Fn(&RestoredJob) -> Vec<Effect> + Send + Sync>;
 
 /// Returns `true` for a saved value that differs, and from which the operator resumes exactly nevertheless.
 type Accepts = Arc<dyn Fn(&str) -> bool + Send + Sync>;
@@ -43,6 +57,8 @@ struct Parameter {
     name: String,
     value: String,
     accepts: Accepts,
+    /// Set for a parameter that is [inherited](StateParameters::inherited).
+    value_if_missing: Option<String>,
 }
 
 impl StateParameters {
@@ -67,14 +83,41 @@ impl StateParameters {
             name: name.to_owned(),
             value: value.to_string(),
             accepts: Arc::new(accepts),
+            value_if_missing: None,
         });
         self
+    }
+
+    /// Adds a parameter that state keeps for life. New state gets `value`, and an operator that resumes saves the value that it
+    /// has found. State from before the parameter existed has `value_if_missing`.
+    #[doc(hidden)]
+    pub fn inherited(self, name: &str, value: &str, value_if_missing: &str) -> Self {
+        let mut all = self.changeable(name, value, |_| true);
+        if let Some(added) = all.parameters.last_mut() {
+            added.value_if_missing = Some(value_if_missing.to_owned());
+        }
+        all
+    }
+
+    /// Adds a function that tells what it means to resume from a checkpoint. It is also called if the operator is new.
+    #[doc(hidden)]
+    pub fn reviewed(
+        mut self,
+        review: impl Fn(&RestoredJob) -> Vec<Effect> + Send + Sync + 'static,
+    ) -> Self {
+        self.reviews.push(Arc::new(review));
+        self
+    }
+
+    pub(crate) fn effects(&self, restored: &RestoredJob) -> Vec<Effect> {
+        self.reviews.iter().flat_map(|review| review(restored)).collect()
     }
 
     /// Adds the parameters of a part of the operator, such as its trigger.
     pub fn and(mut self, part: StateParameters) -> Self {
         self.parameters.extend(part.parameters);
         self.is_auxiliary |= part.is_auxiliary;
+        self.reviews.extend(part.reviews);
         self
     }
 
@@ -123,6 +166,17 @@ impl StateParameters {
             .collect()
     }
 
+    /// Returns the values that an operator stores after it has resumed with the `earlier` ones.
+    pub(crate) fn to_saved_after(&self, earlier: &SavedParameters) -> SavedParameters {
+        let mut saved = self.to_saved();
+        for Parameter { name, value_if_missing, .. } in &self.parameters {
+            if let Some(value_if_missing) = value_if_missing {
+                saved.insert(name.clone(), earlier.get(name).unwrap_or(value_if_missing).clone());
+            }
+        }
+        saved
+    }
+
     /// Describes each saved value from which the operator can't resume.
     pub fn differences(&self, saved: &SavedParameters) -> Vec<String> {
         let kind = self
@@ -136,7 +190,7 @@ impl StateParameters {
 
         self.parameters
             .iter()
-            .filter_map(|Parameter { name, value, accepts }| {
+            .filter_map(|Parameter { name, value, accepts, .. }| {
                 let saved = saved.get(name)?;
                 let fits = saved == value || accepts(saved);
                 (!fits).then(|| format!("its {name} was {saved} and is {value} now"))

@@ -1,6 +1,6 @@
 //! Decides if a job can resume from a checkpoint that another program, or one with other arguments, has taken.
 
-use crate::checkpoint::{RestoredJob, SPLITS, SavedParameters, StateParameters};
+use crate::checkpoint::{Effect, RestoredJob, SPLITS, SavedParameters, StateParameters};
 use crate::error::Result;
 use crate::graph::{JobGraph, OperatorId, SINK_KIND};
 use std::collections::{BTreeMap, HashMap};
@@ -28,11 +28,40 @@ impl Resumption {
         self.split_checks.insert(source, check);
     }
 
-    pub(super) fn to_saved(&self, graph: &JobGraph) -> BTreeMap<String, SavedParameters> {
-        self.parameters
-            .iter()
-            .map(|(operator, parameters)| (graph.uid(*operator), parameters.to_saved()))
-            .collect()
+    pub(super) fn to_saved(
+        &self,
+        graph: &JobGraph,
+        restored: Option<&RestoredJob>,
+    ) -> BTreeMap<String, SavedParameters> {
+        let mut all = BTreeMap::new();
+        for (operator, parameters) in &self.parameters {
+            let uid = graph.uid(*operator);
+            let saved = match restored.and_then(|job| job.parameters_of(&uid)) {
+                Some(earlier) => parameters.to_saved_after(earlier),
+                None => parameters.to_saved(),
+            };
+            all.insert(uid, saved);
+        }
+        all
+    }
+
+    /// Describes what an operator that resumes does differently from the one that saved its state.
+    pub(super) fn find_notices(
+        &self,
+        graph: &JobGraph,
+        operator: OperatorId,
+        restored: &RestoredJob,
+    ) -> Vec<String> {
+        let Some(parameters) = self.parameters.get(&operator) else { return Vec::new() };
+        let uid = graph.uid(operator);
+        if restored.drops_state_of(&uid, parameters) {
+            let differences = restored.differences(&uid, parameters).join(", ");
+            return vec![format!("'{uid}' drops its state and starts empty: {differences}")];
+        }
+
+        let describe =
+            |(Effect::Notice(what) | Effect::Loss { what, .. })| format!("'{uid}' {what}");
+        parameters.effects(restored).into_iter().map(describe).collect()
     }
 
     /// Describes why an operator can't resume from its saved state, with the way out.
@@ -44,8 +73,11 @@ impl Resumption {
     ) -> Option<String> {
         let uid = graph.uid(operator);
         let parameters = self.parameters.get(&operator).cloned().unwrap_or_default();
-        if !restored.has_state_of(&uid) || restored.drops_state_of(&uid, &parameters) {
+        if restored.drops_state_of(&uid, &parameters) {
             return None;
+        }
+        if !restored.has_state_of(&uid) {
+            return find_loss(&uid, &parameters, restored);
         }
 
         let differences = restored.differences(&uid, &parameters).join(", ");
@@ -61,10 +93,29 @@ impl Resumption {
             return Some(format!("'{uid}': {differences}; {way_out}"));
         }
 
-        let check = self.split_checks.get(&operator)?;
+        let Some(check) = self.split_checks.get(&operator) else {
+            return find_loss(&uid, &parameters, restored);
+        };
         let splits: Vec<_> =
             restored.all_elements(&uid, SPLITS).into_iter().map(<[u8]>::to_vec).collect();
         let error = check(&splits, restored.allows_non_restored_state()).err()?;
         Some(format!("'{uid}': {error}"))
     }
+}
+
+/// Describes the losses of an operator that the user has not allowed.
+fn find_loss(uid: &str, parameters: &StateParameters, restored: &RestoredJob) -> Option<String> {
+    if restored.allows_non_restored_state() {
+        return None;
+    }
+
+    let describe = |effect| match effect {
+        Effect::Loss { what, way_out } => Some(format!(
+            "'{uid}' {what}; {way_out}, or accept this with --allow-non-restored-state"
+        )),
+        Effect::Notice(_) => None,
+    };
+    let losses: Vec<String> =
+        parameters.effects(restored).into_iter().filter_map(describe).collect();
+    (!losses.is_empty()).then(|| losses.join(". "))
 }

@@ -26,7 +26,7 @@ pub fn write_empty_savepoint(
     let barrier = Barrier { kind: BarrierKind::Savepoint, ..Barrier::checkpoint(1) };
     let mut metadata = CheckpointMetadata::new(barrier.id, barrier.kind, &job.name);
     metadata.created = Clock::System.now();
-    metadata.parameters = Some(job.saved_parameters());
+    metadata.parameters = Some(job.saved_parameters(None));
 
     write_into_new_folder(storage, folder, || {
         for task in job.task_ids() {

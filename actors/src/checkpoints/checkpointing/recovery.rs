@@ -213,6 +213,9 @@ impl Checkpointing {
             )));
         }
 
+        for notice in job.find_notices(&restored.job) {
+            tracing::warn!("{notice}");
+        }
         tracing::info!(job = job.name, checkpoint, "restored");
         Ok(Some(restored))
     }

@@ -6,9 +6,11 @@ use crate::checkpoints::fencing::FencingToken;
 use crate::remote::AttemptPlan;
 use crate::system::blocking::blocking;
 use crate::system::failpoints::failpoint;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidegate_engine::build::Begun;
 use tidegate_engine::checkpoint::CheckpointId;
+use tidegate_engine::checkpoint::SavedParameters;
 use tidegate_engine::error::Result;
 use tidegate_engine::job::Job;
 
@@ -45,6 +47,8 @@ pub(super) struct CheckpointSetup {
     pub next_id: CheckpointId,
     /// Complete checkpoints of earlier attempts, without savepoints.
     pub retained: Vec<CheckpointId>,
+    /// The parameters of the operators, of which some come from the restored checkpoint.
+    pub parameters: BTreeMap<String, SavedParameters>,
 }
 
 /// The right of this process to write the job's checkpoints. Its first attempt acquires it for all later ones.
@@ -140,7 +144,9 @@ fn read_checkpoint(
             restored: restored.as_ref().map(|restored| restored.location.clone()),
         },
     });
-    Ok((restored, CheckpointSetup { ownership, next_id, retained }))
+
+    let parameters = job.saved_parameters(restored.as_ref().map(|restored| &*restored.job));
+    Ok((restored, CheckpointSetup { ownership, next_id, retained, parameters }))
 }
 
 /// Lets sources and sinks recover. Sinks commit the output that the checkpoint covers.

@@ -82,7 +82,7 @@ impl Attempts<'_> {
             checkpointing.zip(checkpoints).map(|((checkpointing, settings), setup)| {
                 CheckpointCoordinator::new(
                     settings.clone(),
-                    (job.clone(), name),
+                    (job.clone(), setup.parameters, name),
                     (checkpointing.clone(), setup.ownership.token),
                     (setup.next_id, setup.retained),
                     (directory.clone(), supervisor.clone()),

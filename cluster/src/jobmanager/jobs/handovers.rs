@@ -120,7 +120,20 @@ pub(crate) async fn change(
     job: &str,
     change: HandoverChange,
 ) -> Result<(), Failure> {
-    let command = Command::Handover { job: job.to_owned(), change, at: Clock::System.now().0 };
+    change_with_notices(cluster, job, change, &[]).await
+}
+
+async fn change_with_notices(
+    cluster: &Cluster,
+    job: &str,
+    change: HandoverChange,
+    notices: &[String],
+) -> Result<(), Failure> {
+    let mut notices: String = notices.iter().flat_map(|notice| ["\n  - ", notice]).collect();
+    notices.truncate(notices.floor_char_boundary(MAX_REASON_BYTES));
+
+    let at = Clock::System.now().0;
+    let command = Command::Handover { job: job.to_owned(), change, at, notices };
     log_decision(&command);
     cluster.change(command).await
 }
@@ -156,8 +169,9 @@ pub(crate) async fn record_step(
     report: Option<HandoverReport>,
 ) -> Result<(), Failure> {
     match report.filter(|report| report.run == handover.run && report.step == handover.step) {
-        Some(HandoverReport { run, step, next: Ok(next) }) => {
-            change(cluster, job, HandoverChange::Advance(run, step, next)).await
+        Some(HandoverReport { run, step, next: Ok(next), notices }) => {
+            let advance = HandoverChange::Advance(run, step, next);
+            change_with_notices(cluster, job, advance, &notices).await
         }
         Some(HandoverReport { run, next: Err(reason), .. }) => {
             change(cluster, job, abort(run, reason)).await

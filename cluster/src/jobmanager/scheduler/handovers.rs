@@ -92,7 +92,7 @@ impl View<'_> {
     }
 
     fn change(&self, id: &str, change: HandoverChange) -> Command {
-        Command::Handover { job: id.to_owned(), change, at: self.now }
+        Command::Handover { job: id.to_owned(), change, at: self.now, notices: String::new() }
     }
 }
 

@@ -20,7 +20,7 @@ fn complete(run: u64, id: u64) -> Command {
 }
 
 fn change(change: HandoverChange) -> Command {
-    Command::Handover { job: "a".to_owned(), change, at: 3 }
+    Command::Handover { job: "a".to_owned(), change, at: 3, notices: String::new() }
 }
 
 fn prepare(id: &str, run: u64) -> Command {

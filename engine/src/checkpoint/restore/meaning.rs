@@ -2,7 +2,7 @@
 
 use super::{RestoredJob, RestoredOperator};
 use crate::checkpoint::identity::{DRAINED, SPLITS};
-use crate::checkpoint::parameters::StateParameters;
+use crate::checkpoint::parameters::{SavedParameters, StateParameters};
 use crate::time::Timestamp;
 
 impl RestoredJob {
@@ -16,10 +16,15 @@ impl RestoredJob {
         self.operators.contains_key(uid)
     }
 
+    /// Returns the parameters that an operator had; `None` if it is new, or has none.
+    #[doc(hidden)]
+    pub fn parameters_of(&self, uid: &str) -> Option<&SavedParameters> {
+        self.parameters.as_ref()?.get(uid)
+    }
+
     /// Describes the saved parameters of an operator from which it can't resume with its present ones.
     pub(crate) fn differences(&self, uid: &str, present: &StateParameters) -> Vec<String> {
-        let saved = self.parameters.as_ref().and_then(|all| all.get(uid));
-        saved.map_or_else(Vec::new, |saved| present.differences(saved))
+        self.parameters_of(uid).map_or_else(Vec::new, |saved| present.differences(saved))
     }
 
     /// Returns `true` if an [auxiliary](StateParameters::auxiliary) operator starts without its state.

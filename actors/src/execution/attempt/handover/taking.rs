@@ -93,7 +93,11 @@ impl Attempts<'_> {
         .await?;
 
         Ok(Some(match rehearsal {
-            Rehearsal::Check => HandoverStep::Checked,
+            Rehearsal::Check => {
+                let notices = self.telemetry.job.find_notices(&restored.job);
+                checkpointing.handover.set_notices(notices);
+                HandoverStep::Checked
+            }
             Rehearsal::Trial => {
                 let trial = Trial { rate, allows_slower: order.options.allow_slower };
                 let verdict = trial.watch(self.telemetry);
