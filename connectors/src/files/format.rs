@@ -85,6 +85,12 @@ pub trait Format: Clone + Send + Sync + 'static {
         false
     }
 
+    /// Returns the columns if only some files have a header: those whose first record names most of them.
+    #[doc(hidden)]
+    fn optional_header(&self) -> Option<&'static [&'static str]> {
+        None
+    }
+
     /// Returns the number of lines above the header of each file. Blank lines there are skipped, too. By default, the first
     /// line is the header, even if it is blank.
     fn skip_lines(&self) -> Option<u64> {

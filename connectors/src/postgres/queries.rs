@@ -4,6 +4,7 @@ use super::failure::explain;
 use super::server::Server;
 use super::statements;
 use postgres::Client;
+use postgres::error::SqlState;
 use postgres::fallible_iterator::FallibleIterator;
 use tidegate_engine::error::Result;
 
@@ -36,6 +37,21 @@ impl Queries {
             .map_err(|error| explain(&self.server.config, action, error.into()))
     }
 
+    /// Runs a query like [`Queries::run`], but returns `false` if a value doesn't fit the type to which the query converts it.
+    pub fn run_if_valid(
+        &mut self,
+        action: &str,
+        query: &str,
+        parameters: &[&str],
+        take: &mut dyn FnMut(&str) -> bool,
+    ) -> Result<bool> {
+        match self.try_run(query, parameters, take) {
+            Ok(()) => Ok(true),
+            Err(error) if is_invalid_value(&error) => Ok(false),
+            Err(error) => Err(explain(&self.server.config, action, error.into())),
+        }
+    }
+
     fn try_run(
         &mut self,
         query: &str,
@@ -44,15 +60,37 @@ impl Queries {
     ) -> Result<(), postgres::Error> {
         let mut client = self.client.take().map_or_else(|| self.server.connect(), Ok)?;
 
-        let mut rows = client.query_raw(query, parameters)?;
-        while let Some(row) = rows.next()? {
-            if !take(row.try_get(0)?) {
-                return Ok(());
+        match read_rows(&mut client, query, parameters, take) {
+            // Only the end of the connection stops the rest of the rows.
+            Ok(false) => Ok(()),
+            Err(error) if !is_invalid_value(&error) => Err(error),
+            result => {
+                self.client = Some(client);
+                result.map(drop)
             }
         }
-
-        drop(rows);
-        self.client = Some(client);
-        Ok(())
     }
+}
+
+/// Passes on the rows of a query. Returns `false` if `take` has declined the rest.
+fn read_rows(
+    client: &mut Client,
+    query: &str,
+    parameters: &[&str],
+    take: &mut dyn FnMut(&str) -> bool,
+) -> Result<bool, postgres::Error> {
+    let mut rows = client.query_raw(query, parameters)?;
+    while let Some(row) = rows.next()? {
+        if !take(row.try_get(0)?) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Returns `true` for the class of data exceptions, and for the violated check of a domain.
+fn is_invalid_value(error: &postgres::Error) -> bool {
+    let is_invalid =
+        |state: &SqlState| state.code().starts_with("22") || *state == SqlState::CHECK_VIOLATION;
+    error.code().is_some_and(is_invalid)
 }

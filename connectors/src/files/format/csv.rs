@@ -327,7 +327,11 @@ impl<T: DeserializeOwned + 'static> Format for Csv<T> {
     }
 
     fn has_header(&self) -> bool {
-        self.options.has_header
+        self.options.has_header || self.options.optional_header.is_some()
+    }
+
+    fn optional_header(&self) -> Option<&'static [&'static str]> {
+        self.options.optional_header
     }
 
     fn reads_separator_line(&self) -> bool {
@@ -336,7 +340,11 @@ impl<T: DeserializeOwned + 'static> Format for Csv<T> {
 
     fn state_parameters(&self) -> StateParameters {
         // Checkpoints have the header of each open file, which a file without one lacks.
-        StateParameters::default().fixed("header", self.options.has_header)
+        let parameters = StateParameters::default();
+        match self.options.optional_header {
+            Some(_) => parameters.changeable("header", "optional", |_| true),
+            None => parameters.fixed("header", self.options.has_header),
+        }
     }
 
     fn skip_lines(&self) -> Option<u64> {
@@ -360,6 +368,9 @@ impl<T: DeserializeOwned + 'static> Format for Csv<T> {
             return Err(Bad::File("its header is not UTF-8 text; is it a CSV file?".to_owned()));
         };
 
+        if self.options.optional_header.is_some() {
+            self.options.has_header = !text.is_empty();
+        }
         self.check_settings().map_err(Bad::File)?;
         self.local_times = LocalTimes::new(self.options.time_rules.clone());
 

@@ -2,7 +2,7 @@
 
 use super::Encode;
 use crate::leaves::{LeafVisitor, Leaves, Step, Varying};
-use csv::{ErrorKind, Writer, WriterBuilder};
+use csv::{ErrorKind, ReaderBuilder, Writer, WriterBuilder};
 use serde::Serialize;
 use serde::ser::{Error as _, SerializeTuple, Serializer};
 use std::collections::HashSet;
@@ -17,6 +17,7 @@ use tidegate_engine::sync::Mutex;
 pub struct CsvOut {
     header: bool,
     delimiter: u8,
+    escapes_formulas: bool,
     /// `true` if the current file has its header.
     headed: bool,
     buffer: RowBuffer,
@@ -28,6 +29,7 @@ impl Default for CsvOut {
         CsvOut {
             header: true,
             delimiter: b',',
+            escapes_formulas: false,
             headed: false,
             buffer: RowBuffer::default(),
             writer: None,
@@ -37,7 +39,8 @@ impl Default for CsvOut {
 
 impl Clone for CsvOut {
     fn clone(&self) -> Self {
-        CsvOut { header: self.header, delimiter: self.delimiter, ..CsvOut::default() }
+        let CsvOut { header, delimiter, escapes_formulas, .. } = *self;
+        CsvOut { header, delimiter, escapes_formulas, ..CsvOut::default() }
     }
 }
 
@@ -72,6 +75,46 @@ impl CsvOut {
     pub fn delimiter(mut self, delimiter: u8) -> Self {
         self.delimiter = delimiter;
         self
+    }
+
+    /// Puts an apostrophe before each text that a spreadsheet would compute, if `escapes` is `true`. Numbers stay as they are.
+    ///
+    /// ```
+    /// # use tidegate::connectors::files::{CsvOut, Encode};
+    /// let mut rows = Vec::new();
+    /// CsvOut::default().escape_formulas(true).encode(&("=1+1", -2), &mut rows)?;
+    /// assert_eq!(rows, b"'=1+1,-2\n");
+    /// # Ok::<(), String>(())
+    /// ```
+    pub fn escape_formulas(mut self, escapes: bool) -> Self {
+        self.escapes_formulas = escapes;
+        self
+    }
+
+    /// Returns `true` if a spreadsheet would take a cell for a formula.
+    #[doc(hidden)]
+    pub fn is_formula(cell: &str) -> bool {
+        let is_number =
+            cell.ends_with(|last: char| last.is_ascii_digit()) && cell.parse::<f64>().is_ok();
+        let has_sign = cell.trim_start().starts_with(['=', '+', '-', '@']);
+        cell.starts_with(['\t', '\r']) || has_sign && !is_number
+    }
+
+    /// Writes finished rows again, with their formulas as text.
+    fn escape(&self, rows: &[u8], out: &mut Vec<u8>) -> csv::Result<()> {
+        let reader =
+            ReaderBuilder::new().has_headers(false).delimiter(self.delimiter).from_reader(rows);
+        let mut writer = WriterBuilder::new().delimiter(self.delimiter).from_writer(out);
+
+        for row in reader.into_byte_records() {
+            let row = row?;
+            let cells = row.iter().map(|cell| {
+                let is_formula = CsvOut::is_formula(&String::from_utf8_lossy(cell));
+                if is_formula { [b"'", cell].concat() } else { cell.to_vec() }
+            });
+            writer.write_record(cells)?;
+        }
+        Ok(writer.flush()?)
     }
 }
 
@@ -108,7 +151,12 @@ impl<T: Serialize + 'static> Encode<T> for CsvOut {
         writer.serialize(Flat(value)).map_err(reason)?;
         // The row must leave the writer now, as the next one may go to another file.
         writer.flush().map_err(|error| error.to_string())?;
-        out.append(&mut self.buffer.0.lock());
+
+        let mut rows = self.buffer.0.lock();
+        if self.escapes_formulas && rows.iter().any(|byte| b"=+-@\t\r".contains(byte)) {
+            return self.escape(&std::mem::take(&mut *rows), out).map_err(reason);
+        }
+        out.append(&mut rows);
         Ok(())
     }
 }

@@ -44,6 +44,7 @@ pub struct ParquetReader<T> {
     origin: RecordOrigin,
     finished_bytes: u64,
     total_bytes: u64,
+    has_caught_up: bool,
     record: PhantomData<T>,
 }
 
@@ -67,6 +68,7 @@ impl<T: DeserializeOwned> ParquetReader<T> {
             backlog,
             total_bytes: splits.iter().filter_map(Split::size).sum(),
             finished_bytes: 0,
+            has_caught_up: false,
             splits: splits.into(),
             names,
             events,
@@ -94,6 +96,7 @@ impl<T: DeserializeOwned> ParquetReader<T> {
                 self.origin.enter(move |row, _| format!("{file}:{row}"));
                 self.current = Some((fetched, 0));
             }
+            Event::CaughtUp => self.has_caught_up = true,
             Event::EndOfSplit => {
                 self.bad.leave(&file);
                 if let Some(split) = self.splits.pop_front() {
@@ -207,6 +210,10 @@ impl<T: DeserializeOwned + 'static> SourceReader for ParquetReader<T> {
 
     fn progress(&self) -> Option<(u64, u64)> {
         self.names.is_none().then_some((self.finished_bytes, self.total_bytes))
+    }
+
+    fn has_caught_up(&self) -> bool {
+        self.has_caught_up
     }
 
     fn pending(&self) -> Option<u64> {

@@ -39,6 +39,8 @@ pub(super) enum Event {
     Found(Vec<Split>),
     Rows(Fetched),
     EndOfSplit,
+    /// A listing has found no further file, for the first time.
+    CaughtUp,
 }
 
 pub(super) struct Thread {
@@ -68,6 +70,7 @@ impl Thread {
     }
 
     fn run(&self, mut splits: Vec<Split>, mut listing: Option<Listing>) -> Result {
+        let mut is_behind = true;
         loop {
             for split in &splits {
                 self.read(split)?;
@@ -82,6 +85,8 @@ impl Thread {
 
             if !splits.is_empty() {
                 self.send(Ok(Event::Found(splits.clone())))?;
+            } else if std::mem::take(&mut is_behind) {
+                self.send(Ok(Event::CaughtUp))?;
             } else if self.dropped.recv_timeout(listing.every) != Err(RecvTimeoutError::Timeout) {
                 return Ok(());
             }

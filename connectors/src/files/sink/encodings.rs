@@ -70,6 +70,25 @@ impl FileSink<CsvOut> {
         self.encode = self.encode.delimiter(delimiter);
         self
     }
+
+    /// Keeps text from becoming a formula in a spreadsheet; see [`CsvOut::escape_formulas`].
+    ///
+    /// ```
+    /// use tidegate::prelude::*;
+    ///
+    /// let folder = tidegate::testing::TempDir::new()?;
+    /// let path = folder.path().join("output");
+    /// # let env = StreamEnv::with_parallelism(1);
+    /// let sink = FileSink::csv(&path).escape_formulas(true).single_file();
+    /// env.source("comments", Values::new([(7, "=SUM(A1,A2)")])).sink("file", sink);
+    /// env.execute("comments")?;
+    /// assert_eq!(std::fs::read_to_string(path)?, "7,\"'=SUM(A1,A2)\"\n");
+    /// # Ok::<(), Error>(())
+    /// ```
+    pub fn escape_formulas(mut self, escapes: bool) -> Self {
+        self.encode = self.encode.escape_formulas(escapes);
+        self
+    }
 }
 
 impl FileSink<JsonLinesOut> {

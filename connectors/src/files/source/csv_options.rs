@@ -91,6 +91,13 @@ impl<T> FileSource<Csv<T>> {
         self
     }
 
+    /// Lets each file decide: its first line is a header if it names most of these columns. For SQL.
+    #[doc(hidden)]
+    pub fn header_if_named(mut self, columns: &'static [&'static str]) -> Self {
+        self.format = self.format.header_if_named(columns);
+        self
+    }
+
     /// Reads quotes as ordinary characters if `has_quoting` is `false`, as many files with tabs need it.
     ///
     /// ```

@@ -107,6 +107,8 @@ pub(crate) enum Event {
     Finished(usize),
     /// The split of this number is read to its end. If its file is found again, it counts as a new one.
     Forgotten(usize),
+    /// All followed files are read to their present ends, for the first time.
+    CaughtUp,
     Failed(Error),
     End,
 }
@@ -292,6 +294,7 @@ impl Thread {
         let options = ReadOptions { is_followed: false, ..work.options };
         let mut splits = work.splits.clone();
         let mut number = 0;
+        let mut is_behind = true;
 
         loop {
             let read = self.read_all(&splits, number, options)?;
@@ -305,7 +308,7 @@ impl Thread {
                 self.send(Event::Found(number, split.clone()))?;
             }
             if splits.is_empty() {
-                self.pause(listing.every)?;
+                self.pause(listing.every, &mut is_behind)?;
             }
         }
     }
@@ -390,8 +393,13 @@ impl Thread {
         })
     }
 
-    /// Waits for a while. Fails immediately if the subtask is dropped, which closes the channel of empty buffers.
-    pub(crate) fn pause(&self, pause: Duration) -> Result<(), Gone> {
+    /// Waits for new input, and reports the first time that it does. Fails immediately if the subtask is dropped, which closes
+    /// the channel of empty buffers.
+    pub(crate) fn pause(&self, pause: Duration, is_behind: &mut bool) -> Result<(), Gone> {
+        if std::mem::take(is_behind) {
+            self.send(Event::CaughtUp)?;
+        }
+
         let until = std::time::Instant::now() + pause;
         loop {
             match self.emptied.recv_deadline(until) {

@@ -144,9 +144,14 @@ impl<'a> Follower<'a> {
 
     /// Follows the files until the subtask is dropped or an error occurs.
     pub(super) fn run(mut self) -> Result<Result, Gone> {
+        let mut is_behind = true;
         loop {
             let round = self.scan().and_then(|()| self.read()).and_then(|caught_up| {
-                if caught_up { Ok(self.thread.pause(self.follow.every)?) } else { Ok(()) }
+                if caught_up {
+                    Ok(self.thread.pause(self.follow.every, &mut is_behind)?)
+                } else {
+                    Ok(())
+                }
             });
             match round {
                 Ok(()) => {}

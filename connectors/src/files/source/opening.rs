@@ -71,6 +71,7 @@ impl<F: Format> FileSource<F> {
                 max_record_bytes: self.max_record_bytes,
             },
             has_header: self.format.has_header(),
+            optional_header: self.format.optional_header(),
             skip_lines: self.format.skip_lines(),
             find_separator: self.format.separator_finder(),
             reads_separator_line: self.format.reads_separator_line(),

@@ -9,6 +9,8 @@ pub(crate) struct ReadOptions {
     /// Until a file is open, its lines are assumed to end with newlines.
     pub(crate) rules: Rules,
     pub(crate) has_header: bool,
+    /// See [`Format::optional_header`](crate::files::Format::optional_header).
+    pub(crate) optional_header: Option<&'static [&'static str]>,
     /// The number of lines above the header, if blank ones are skipped, too.
     pub(crate) skip_lines: Option<u64>,
     /// Finds the separator in the header; `None` if it doesn't decide.

@@ -47,6 +47,7 @@ pub struct FileReader<F> {
     options: ReadOptions,
     /// Wakes the subtask. The reader of a [`Search`] gets a clone.
     waker: Waker,
+    has_caught_up: bool,
 }
 
 impl<F: Format> FileReader<F> {
@@ -77,6 +78,7 @@ impl<F: Format> FileReader<F> {
             search: None,
             options,
             waker,
+            has_caught_up: false,
         }
     }
 
@@ -117,6 +119,7 @@ impl<F: Format> FileReader<F> {
                     self.progress.forget(split);
                 }
             }
+            Some(Event::CaughtUp) => self.has_caught_up = true,
             Some(Event::Oversized(oversized)) => self.refuse(oversized)?,
             Some(Event::Block(block)) => {
                 if self.mark.as_ref().is_none_or(|mark| !Arc::ptr_eq(mark, &block.mark)) {
@@ -389,6 +392,10 @@ impl<F: Format> SourceReader for FileReader<F> {
 
     fn pending(&self) -> Option<u64> {
         self.progress.pending()
+    }
+
+    fn has_caught_up(&self) -> bool {
+        self.has_caught_up
     }
 
     fn dead_letters(&self) -> u64 {

@@ -38,7 +38,7 @@ impl<T, E: Encoder<T>> FieldFormat<T> for ValueFormat<E> {
 
 struct KeyFormat<E, F>(E, F);
 
-impl<T, K, E: Encoder<K>, F: Fn(&T) -> K + Clone + Send + Sync + 'static> FieldFormat<T>
+impl<T, K, E: Encoder<K>, F: Fn(&T) -> Option<K> + Clone + Send + Sync + 'static> FieldFormat<T>
     for KeyFormat<E, F>
 {
     fn begin(&self, topic: Option<&str>) -> Result<Vec<u8>> {
@@ -50,8 +50,8 @@ impl<T, K, E: Encoder<K>, F: Fn(&T) -> K + Clone + Send + Sync + 'static> FieldF
         let key = self.1.clone();
         encoder.open(begun)?;
         Ok(Box::new(move |value, record| {
-            record.key().clear();
-            encoder.encode(&key(value), record.key())
+            record.no_key();
+            key(value).map_or(Ok(()), |key| encoder.encode(&key, record.key()))
         }))
     }
 
@@ -69,9 +69,19 @@ impl<T: 'static> KafkaSinkBuilder<T> {
     /// let builder = KafkaSink::i64().encoded_key(CsvRow::new(["shard"]), |id| (id % 8,)).topic("orders");
     /// ```
     pub fn encoded_key<K>(
-        mut self,
+        self,
         encoder: impl Encoder<K>,
         key: impl Fn(&T) -> K + Clone + Send + Sync + 'static,
+    ) -> Self {
+        self.optional_encoded_key(encoder, move |record| Some(key(record)))
+    }
+
+    /// Does the same for records of which some have no key. For SQL.
+    #[doc(hidden)]
+    pub fn optional_encoded_key<K>(
+        mut self,
+        encoder: impl Encoder<K>,
+        key: impl Fn(&T) -> Option<K> + Clone + Send + Sync + 'static,
     ) -> Self {
         self.formats.push(Box::new(KeyFormat(encoder, key)));
         self

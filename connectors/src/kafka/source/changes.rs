@@ -8,6 +8,7 @@ use crate::format::{ConnectJson, Decoded, Decoder};
 use crate::mapping::key::Key;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::change::Change;
 use tidegate_engine::error::Result;
@@ -88,7 +89,16 @@ impl<K: Decoder, V: Decoder> Deserializer for Compacted<K, V> {
 struct Envelope<T> {
     op: char,
     after: Option<T>,
-    source: Origin,
+    /// Flink and our own SQL write none.
+    source: Option<Origin>,
+}
+
+/// The rows in such a message without a source. Both are whole.
+#[derive(Deserialize)]
+struct Rows<'a> {
+    #[serde(borrow)]
+    before: Option<&'a RawValue>,
+    after: Option<&'a RawValue>,
 }
 
 #[derive(Deserialize)]
@@ -100,18 +110,27 @@ struct Origin {
 struct Debezium<K, V> {
     parts: KeyValue<K, V>,
     changed_at: Option<Timestamp>,
+    /// `true` if the last envelope had a source.
+    is_from_debezium: bool,
     json: Vec<u8>,
 }
 
 impl<K: Decoder, V: Decoder> Debezium<K, V> {
     fn new(key: K, value: V) -> Self {
-        Debezium { parts: KeyValue::new(key, value), changed_at: None, json: Vec::new() }
+        Debezium {
+            parts: KeyValue::new(key, value),
+            changed_at: None,
+            is_from_debezium: true,
+            json: Vec::new(),
+        }
     }
 
     /// Returns the new row of a change; `None` for a deletion.
     fn open_envelope<T: Serialize>(&mut self, envelope: Envelope<T>) -> Decoded<Option<T>> {
+        self.is_from_debezium = envelope.source.is_some();
+        let changed_at = envelope.source.and_then(|source| source.ts_ms).map(Timestamp);
         // The largest time would mean the end of the input.
-        self.changed_at = envelope.source.ts_ms.map(Timestamp).filter(|at| *at < Timestamp::MAX);
+        self.changed_at = changed_at.filter(|at| *at < Timestamp::MAX);
 
         let reason = match (envelope.op, envelope.after) {
             ('u' | 'c', Some(row)) if self.has_placeholder(&row) => {
@@ -124,6 +143,18 @@ impl<K: Decoder, V: Decoder> Debezium<K, V> {
             _ => "expected the op 'd', or 'r', 'c' or 'u' with a row in 'after'",
         };
         Decoded::Invalid(reason.to_owned())
+    }
+
+    /// Reads the key of a change. Other writers than Debezium may give a message another key or none, so their row tells it.
+    fn decode_key(&mut self, record: &ConsumerRecord<'_>) -> Decoded<K::Item> {
+        if !self.is_from_debezium
+            && let Ok(rows) = serde_json::from_slice::<Rows<'_>>(record.value().unwrap_or_default())
+            && let Some(row) = rows.after.or(rows.before)
+            && let key @ Decoded::Record(_) = self.parts.decode_as_key(row.get().as_bytes())
+        {
+            return key;
+        }
+        self.parts.decode_key(record)
     }
 
     /// Searches the row instead of the message, because columns that the type omits don't matter.
@@ -164,7 +195,7 @@ where
         let after = value
             .and_then(|value| value.map_or(Decoded::Skip, |envelope| self.open_envelope(envelope)));
         after.and_then(|after| {
-            self.parts.decode_key(record).map(|Key(key)| Change { key, before: None, after })
+            self.decode_key(record).map(|Key(key)| Change { key, before: None, after })
         })
     }
 

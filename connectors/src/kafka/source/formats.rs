@@ -133,6 +133,11 @@ impl<K: Decoder, V: Decoder> KeyValue<K, V> {
         }
     }
 
+    /// Reads other bytes than those of the message's key as one.
+    pub(super) fn decode_as_key(&mut self, bytes: &[u8]) -> Decoded<K::Item> {
+        self.0.decode(&format::Message::new(bytes))
+    }
+
     pub(super) fn decode_value(&mut self, record: &ConsumerRecord<'_>) -> Decoded<Option<V::Item>> {
         self.1.decode_record(record)
     }

@@ -151,6 +151,7 @@ impl<D: Deserializer> KafkaReader<D> {
                 is_stalled: false,
                 is_absent: false,
                 reached_end: None,
+                has_caught_up: false,
                 reading: self.lag.of(&split),
                 consumer: consumer.clone(),
                 split,
@@ -419,6 +420,13 @@ impl<D: Deserializer> SourceReader for KafkaReader<D> {
 
     fn pending(&self) -> Option<u64> {
         self.lag.total()
+    }
+
+    fn has_caught_up(&self) -> bool {
+        let is_behind = |partition: &Partition| {
+            partition.queue.is_some() && !partition.is_absent && !partition.has_caught_up
+        };
+        self.complete && !self.partitions.iter().any(is_behind)
     }
 
     fn partition_count(&self) -> u32 {

@@ -321,6 +321,11 @@ impl<'t> Deserializer<'t> for Reader<'t> {
         visitor: V,
     ) -> Result<V::Value> {
         if name.starts_with(JSON_MARK) {
+            // As a float, the number would lose digits.
+            if let Tree::Literal(number) = self.tree {
+                let mut json = serde_json::Deserializer::from_str(number);
+                return json.deserialize_newtype_struct(name, visitor).map_err(Misfit::value);
+            }
             let json = serde_json::Value::deserialize(self)?;
             return json.deserialize_newtype_struct(name, visitor).map_err(Misfit::value);
         }

@@ -168,10 +168,15 @@ impl<R> PostgresReader<R> {
     }
 
     fn unread_rows(&self) -> u64 {
-        let Follower { catalog, position, snapshot_rows, .. } = &self.follower;
-        let is_complete =
-            catalog.is_some() && position.tables.iter().all(|table| table.unread_after.is_none());
-        if is_complete { 0 } else { self.estimated_rows.saturating_sub(*snapshot_rows).max(1) }
+        if self.has_read_snapshots() {
+            return 0;
+        }
+        self.estimated_rows.saturating_sub(self.follower.snapshot_rows).max(1)
+    }
+
+    fn has_read_snapshots(&self) -> bool {
+        let Follower { catalog, position, .. } = &self.follower;
+        catalog.is_some() && position.tables.iter().all(|table| table.unread_after.is_none())
     }
 }
 
@@ -228,6 +233,10 @@ impl<R: 'static> SourceReader for PostgresReader<R> {
         let changes_per_byte = emitted.saturating_sub(*snapshot_rows) as f64
             / (position.place.lsn - self.first_lsn).max(1) as f64;
         Some((self.bytes_behind() as f64 * changes_per_byte.min(1.0)) as u64 + self.unread_rows())
+    }
+
+    fn has_caught_up(&self) -> bool {
+        self.has_read_snapshots() && !self.follower.has_due_rows()
     }
 
     fn begin_checkpoint(&mut self, id: CheckpointId) {

@@ -12,6 +12,8 @@ pub(super) struct Options {
     pub time_rules: TimeRules,
     pub skip_lines: u64,
     pub has_header: bool,
+    /// The columns, if each file decides whether it has a header.
+    pub optional_header: Option<&'static [&'static str]>,
     pub has_quoting: bool,
     pub notation: Notation,
     pub knows_decimal_sign: bool,
@@ -25,6 +27,7 @@ impl Default for Options {
             time_rules: TimeRules::default(),
             skip_lines: 0,
             has_header: true,
+            optional_header: None,
             has_quoting: true,
             notation: Notation::default(),
             knows_decimal_sign: false,
@@ -33,6 +36,12 @@ impl Default for Options {
 }
 
 impl<T> Csv<T> {
+    /// See [`FileSource::header_if_named`](crate::files::FileSource::header_if_named).
+    pub(crate) fn header_if_named(mut self, columns: &'static [&'static str]) -> Self {
+        self.options.optional_header = Some(columns);
+        self
+    }
+
     /// Sets the character between fields, such as a tab. By default, the header of each file decides.
     ///
     /// ```

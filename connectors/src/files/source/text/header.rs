@@ -13,8 +13,8 @@ pub(crate) fn find(bytes: &[u8], options: ReadOptions, mut line: u64) -> Option<
         let rest = &bytes[begin..];
         let end = options.rules.line_end.find(rest).map_or(rest.len(), |at| at + 1);
         if !is_above(&rest[..end], options, line) {
-            let length =
-                if options.has_header { Cutter::first_end(options.rules, rest) } else { 0 };
+            let has_header = is_header(&rest[..end], options);
+            let length = if has_header { Cutter::first_end(options.rules, rest) } else { 0 };
             return Some(begin..begin + length);
         }
 
@@ -22,6 +22,24 @@ pub(crate) fn find(bytes: &[u8], options: ReadOptions, mut line: u64) -> Option<
         line += 1;
     }
     None
+}
+
+/// Returns `true` if the first line that is not [above](is_above) the header is one.
+pub(crate) fn is_header(line: &[u8], options: ReadOptions) -> bool {
+    let Some(columns) = options.optional_header else {
+        return options.has_header;
+    };
+
+    let line = String::from_utf8_lossy(line.strip_prefix(BOM).unwrap_or(line));
+    let delimiter = match options.rules.framing {
+        Framing::Quoted { delimiter } => char::from(delimiter),
+        _ => ',',
+    };
+    let fields = line.split([delimiter, ',', ';', '\t', '|']);
+    let names: Vec<&str> = fields.map(|field| field.trim().trim_matches('"').trim()).collect();
+
+    let is_named = |column: &&&str| names.iter().any(|name| name.eq_ignore_ascii_case(column));
+    2 * columns.iter().filter(is_named).count() > columns.len()
 }
 
 /// Returns how to cut the records of a file with this header.
