@@ -1,7 +1,7 @@
 //! Prints the answer of a `SELECT`: as a table for people, or as CSV or JSON for scripts.
 
 use crate::plan::Answer;
-use crate::row::layout::{Layout, Notation, Rules};
+use crate::row::layout::{self, Layout, Rules};
 use crate::row::text::{self, Style};
 use crate::row::{Row, RowChange, Value};
 use crate::tables::source::Stop;
@@ -9,6 +9,7 @@ use arrow::datatypes::Fields;
 use serde::Serialize;
 use tidegate::operator::{Operator, StateVisitor};
 use tidegate::prelude::*;
+use tidegate_connectors::files::CsvOut;
 use unicode_width::UnicodeWidthStr;
 
 /// The rows of an answer that ends are printed in pages, the first of which sets the widths of the columns.
@@ -16,6 +17,7 @@ const PAGE_ROWS: usize = 10_000;
 /// A longer value doesn't widen its whole column.
 const MAX_WIDTH: usize = 80;
 
+/// The forms of an answer.
 #[derive(Clone, Copy, PartialEq, clap::ValueEnum)]
 pub enum Format {
     /// Aligned columns
@@ -26,10 +28,18 @@ pub enum Format {
     Json,
 }
 
+/// The way in which a value becomes a cell.
+#[derive(Clone, Copy)]
+pub struct Notation {
+    pub format: Format,
+    pub escape_formulas: bool,
+}
+
 /// Turns rows into lines.
 #[derive(Clone)]
 pub struct Printer {
     format: Format,
+    notation: Notation,
     columns: Fields,
     json: &'static Layout,
     changes: bool,
@@ -43,18 +53,23 @@ pub struct Printer {
 }
 
 impl Printer {
-    pub fn new(answer: &Answer, format: Format, stop: Option<Stop>) -> Self {
+    pub fn new(answer: &Answer, notation: Notation, stop: Option<Stop>) -> Self {
+        let format = notation.format;
         let Answer { columns, changes, is_bounded, limit, .. } = answer;
         let names = changes
             .then_some("op")
             .into_iter()
             .chain(columns.iter().map(|column| column.name().as_str()));
-        let header = Vec::from_iter(names.map(|name| format.cell(name)));
+        let header: Vec<_> = names.map(|name| notation.cell(name)).collect();
 
         Printer {
             format,
+            notation,
             columns: columns.clone(),
-            json: Layout::whole(columns, &Rules { notation: Notation::Json, ..Rules::default() }),
+            json: Layout::whole(
+                columns,
+                &Rules { notation: layout::Notation::Json, ..Rules::default() },
+            ),
             changes: *changes,
             is_bounded: *is_bounded,
             limit: limit.zip(stop),
@@ -67,7 +82,7 @@ impl Printer {
     fn cells(&self, kind: &str, row: &[Value]) -> Vec<String> {
         let values = row.iter().zip(&self.columns).map(|(value, column)| match value {
             Value::Null if self.format == Format::Csv => String::new(),
-            _ => self.format.cell(&text::show(value, column.data_type(), Style::Output)),
+            _ => self.notation.cell(&text::show(value, column.data_type(), Style::Output)),
         });
         self.changes.then(|| kind.to_owned()).into_iter().chain(values).collect()
     }
@@ -89,8 +104,11 @@ impl Printer {
     }
 
     fn line(&self, cells: &[String]) -> String {
-        if self.format != Format::Table {
-            return cells.join(",");
+        match (self.format, cells) {
+            (Format::Table, _) => {}
+            // Readers skip an empty line.
+            (Format::Csv, [only]) if only.is_empty() => return "\"\"".to_owned(),
+            _ => return cells.join(","),
         }
 
         let is_number = self
@@ -103,7 +121,7 @@ impl Printer {
                 let padding = " ".repeat(width.saturating_sub(cell.width()));
                 if is_number { padding + cell } else { cell.clone() + &padding }
             });
-        Vec::from_iter(padded).join("  ").trim_end().to_owned()
+        padded.collect::<Vec<_>>().join("  ").trim_end().to_owned()
     }
 
     fn print_page(&mut self, out: &mut impl Collector<String>) -> Result {
@@ -126,9 +144,12 @@ impl Printer {
     }
 }
 
-impl Format {
+impl Notation {
     fn cell(self, text: &str) -> String {
-        match self {
+        match self.format {
+            Format::Csv if self.escape_formulas && CsvOut::is_formula(text) => {
+                self.cell(&format!("'{text}"))
+            }
             Format::Csv if text.is_empty() || text.contains([',', '"', '\n', '\r']) => {
                 format!("\"{}\"", text.replace('"', "\"\""))
             }

@@ -4,7 +4,7 @@ pub mod compile;
 
 use crate::row::arrays::{from_array, to_array};
 use crate::row::text::{self, Style};
-use crate::row::{Outcome, Row, Value, decimal};
+use crate::row::{Row, Value, ValueResult, decimal};
 use arrow::array::{RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{DataType, SchemaRef};
 use arrow::error::ArrowError;
@@ -28,6 +28,7 @@ pub struct Program {
     pub outputs: Vec<Output>,
 }
 
+/// The way to one column of a result.
 pub enum Output {
     /// A column that no later output reads.
     Move(usize),
@@ -43,6 +44,7 @@ pub struct Path {
     pub fields: Vec<usize>,
 }
 
+/// An expression that DataFusion evaluates for a batch of rows.
 pub struct Formula {
     physical: Arc<dyn PhysicalExpr>,
     inputs: Vec<Path>,
@@ -54,6 +56,8 @@ pub struct Formula {
 /// A row, with a number by which the caller finds its place again.
 pub type Numbered = (usize, Row);
 
+/// A row on which an expression has failed.
+#[derive(Clone)]
 pub struct Failure {
     pub number: usize,
     pub row: String,
@@ -77,6 +81,11 @@ impl Program {
 
     /// Replaces the rows with their results. Those that fail are removed and returned, each once.
     pub fn run(&self, rows: &mut Vec<Numbered>) -> Vec<Failure> {
+        self.run_keeping(rows, |_| false)
+    }
+
+    /// Does the same, and asks `keeps` with the number of each row of which it is unknown whether it passes a filter.
+    pub fn run_keeping(&self, rows: &mut Vec<Numbered>, keeps: fn(usize) -> bool) -> Vec<Failure> {
         let mut failures = Vec::new();
         if !self.sums.is_empty() {
             rows.retain(|row| {
@@ -88,7 +97,10 @@ impl Program {
 
         for filter in &self.filters {
             let mut verdicts = self.evaluate(filter, rows, &mut failures).into_iter();
-            rows.retain(|_| verdicts.next().is_some_and(|verdict| verdict.is_true()));
+            rows.retain(|(number, _)| match verdicts.next() {
+                Some(Value::Unknown) => keeps(*number),
+                verdict => verdict.is_some_and(|verdict| verdict.is_true()),
+            });
         }
         if !self.keeps_columns() {
             self.project(rows, &mut failures);
@@ -105,15 +117,15 @@ impl Program {
     }
 
     /// Returns the results of rows of which none may fail.
-    pub fn run_all(&self, rows: Vec<Row>) -> Outcome<Vec<Row>> {
-        let mut rows = Vec::from_iter(rows.into_iter().enumerate());
+    pub fn run_all(&self, rows: Vec<Row>) -> ValueResult<Vec<Row>> {
+        let mut rows: Vec<_> = rows.into_iter().enumerate().collect();
         match self.run(&mut rows).into_iter().next() {
             Some(failure) => Err(failure.reason),
             None => Ok(rows.into_iter().map(|(_, row)| row).collect()),
         }
     }
 
-    fn check_sums(&self, row: &[Value]) -> Outcome<()> {
+    fn check_sums(&self, row: &[Value]) -> ValueResult<()> {
         for (column, name) in &self.sums {
             if let Value::Decimal(digits) = &row[*column] {
                 decimal::fit(Some(**digits), &self.input_types[*column])
@@ -124,10 +136,14 @@ impl Program {
     }
 
     fn project(&self, rows: &mut [Numbered], failures: &mut Vec<Failure>) {
-        let mut computed = Vec::from_iter(self.outputs.iter().map(|output| match output {
-            Output::Compute(formula) => self.evaluate(formula, rows, failures).into_iter(),
-            _ => Default::default(),
-        }));
+        let mut computed: Vec<_> = self
+            .outputs
+            .iter()
+            .map(|output| match output {
+                Output::Compute(formula) => self.evaluate(formula, rows, failures).into_iter(),
+                _ => Default::default(),
+            })
+            .collect();
 
         for (_, row) in rows {
             let values =
@@ -141,33 +157,51 @@ impl Program {
         }
     }
 
-    /// Returns a value for each row; `NULL` if it fails. An error doesn't tell its row, so a batch is halved until one is left.
+    /// Returns a value for each row: an unknown one if it reads one, and `NULL` if it fails.
     fn evaluate(
         &self,
         formula: &Formula,
         rows: &[Numbered],
         failures: &mut Vec<Failure>,
     ) -> Vec<Value> {
+        let known: Vec<&Numbered> = rows.iter().filter(|(_, row)| formula.can_read(row)).collect();
+        let values = self.evaluate_known(formula, &known, failures);
+        if known.len() == rows.len() {
+            return values;
+        }
+
+        let mut values = values.into_iter();
+        let value_of = |(_, row): &Numbered| {
+            if formula.can_read(row) { values.next().unwrap_or_default() } else { Value::Unknown }
+        };
+        rows.iter().map(value_of).collect()
+    }
+
+    /// An error doesn't tell its row, so a batch that fails is halved until one is left.
+    fn evaluate_known(
+        &self,
+        formula: &Formula,
+        rows: &[&Numbered],
+        failures: &mut Vec<Failure>,
+    ) -> Vec<Value> {
         if rows.is_empty() {
             return Vec::new();
         }
 
-        match (catch(|| formula.evaluate(rows).map_err(|error| Error::user(reason(&error)))), rows)
-        {
+        let result = catch(|| formula.evaluate(rows).map_err(|error| Error::user(reason(&error))));
+        match (result, rows) {
             (Ok(values), _) => values,
             (Err(error), [row]) => {
-                failures.push(self.failure(
-                    row,
-                    format!("could not compute {:.200}: {}", formula.text, error.message()),
-                ));
+                let reason =
+                    format!("could not compute {:.200}: {}", formula.text, error.message());
+                failures.push(self.failure(row, reason));
                 vec![Value::Null]
             }
             (Err(_), _) => {
                 let (first, second) = rows.split_at(rows.len() / 2);
-                [first, second]
-                    .into_iter()
-                    .flat_map(|half| self.evaluate(formula, half, failures))
-                    .collect()
+                let mut values = self.evaluate_known(formula, first, failures);
+                values.extend(self.evaluate_known(formula, second, failures));
+                values
             }
         }
     }
@@ -183,16 +217,24 @@ impl Program {
 
 impl Path {
     fn read<'a>(&self, row: &'a [Value]) -> &'a Value {
-        self.fields.iter().fold(&row[self.column], |value, field| {
-            value.items().get(*field).unwrap_or(Value::NULL)
+        self.fields.iter().fold(&row[self.column], |value, field| match value {
+            Value::List(items) => items.get(*field).unwrap_or(Value::NULL),
+            missing => missing,
         })
     }
 }
 
 impl Formula {
-    fn evaluate(&self, rows: &[Numbered]) -> Result<Vec<Value>, DataFusionError> {
+    fn can_read(&self, row: &[Value]) -> bool {
+        !self.inputs.iter().any(|path| row[path.column].is_unknown())
+    }
+
+    fn evaluate(&self, rows: &[&Numbered]) -> Result<Vec<Value>, DataFusionError> {
         let columns = self.inputs.iter().zip(self.schema.fields()).map(|(path, field)| {
-            to_array(&Vec::from_iter(rows.iter().map(|(_, row)| path.read(row))), field.data_type())
+            to_array(
+                &rows.iter().map(|(_, row)| path.read(row)).collect::<Vec<_>>(),
+                field.data_type(),
+            )
         });
         let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
         let batch =

@@ -12,7 +12,7 @@ pub use definition::time_column;
 use crate::functions::Functions;
 
 use crate::parse::rewrite::Rewrite;
-use crate::problem::{Planned, Problem, refuse};
+use crate::problem::{PlanResult, Problem, refuse};
 use crate::tables::{Table, inference};
 use arrow::datatypes::{DataType, Schema, SchemaRef};
 use datafusion_common::config::ConfigOptions;
@@ -58,6 +58,7 @@ impl TableSource for CatalogTable {
     }
 }
 
+/// The query of a `CREATE VIEW`.
 struct View(LogicalPlan);
 
 impl TableSource for View {
@@ -70,6 +71,7 @@ impl TableSource for View {
     }
 }
 
+/// All names that a query may use.
 pub struct Catalog {
     pub functions: Functions,
     tables: BTreeMap<String, Arc<CatalogTable>>,
@@ -101,20 +103,25 @@ impl Catalog {
         self.tables.contains_key(name) || self.views.contains_key(name)
     }
 
-    fn check_new(&self, name: &str) -> Planned {
+    /// Returns the warnings about the queries so far.
+    pub fn warnings(&mut self) -> &mut Vec<String> {
+        &mut self.rewrite.warnings
+    }
+
+    fn check_new(&self, name: &str) -> PlanResult {
         if self.has(name) {
             refuse!(near: name, "a table or view named '{name}' exists already; choose another name");
         }
         Ok(())
     }
 
-    pub fn add(&mut self, table: CatalogTable) -> Planned {
+    pub fn add(&mut self, table: CatalogTable) -> PlanResult {
         self.check_new(&table.table.name)?;
         self.tables.insert(table.table.name.clone(), Arc::new(table));
         Ok(())
     }
 
-    pub fn table(&self, name: &str) -> Planned<&Arc<CatalogTable>> {
+    pub fn table(&self, name: &str) -> PlanResult<&Arc<CatalogTable>> {
         match self.tables.get(name) {
             Some(table) => Ok(table),
             None if self.has(name) => refuse!(near: name, "'{name}' is a view; write to a table"),
@@ -127,7 +134,7 @@ impl Catalog {
         }
     }
 
-    pub fn add_view(&mut self, name: &str, columns: &[String], query: Box<Query>) -> Planned {
+    pub fn add_view(&mut self, name: &str, columns: &[String], query: Box<Query>) -> PlanResult {
         self.check_new(name)?;
         let mut plan = self.plan(query, Some(name))?;
 
@@ -147,7 +154,7 @@ impl Catalog {
         Ok(())
     }
 
-    pub fn plan(&mut self, mut query: Box<Query>, view: Option<&str>) -> Planned<LogicalPlan> {
+    pub fn plan(&mut self, mut query: Box<Query>, view: Option<&str>) -> PlanResult<LogicalPlan> {
         self.rewrite.apply(&mut query, view)?;
         for file in std::mem::take(&mut self.rewrite.files) {
             if !self.has(&file.value) {

@@ -1,6 +1,6 @@
 //! The program `tidegate-sql`. It is a job's program like any other, with the text of a script as its argument.
 
-use crate::answer::{Format, Printer};
+use crate::answer::{Format, Notation, Printer};
 use crate::functions::Functions;
 use crate::job::Builder;
 use crate::parse::MAX_SCRIPT_BYTES;
@@ -40,6 +40,10 @@ struct Arguments {
     #[arg(long, value_enum, default_value = "table")]
     format: Format,
 
+    /// With --format csv, put an apostrophe before text that a spreadsheet would compute
+    #[arg(long)]
+    escape_formulas: bool,
+
     /// Only check the script, and run nothing
     #[arg(long, conflicts_with = "jobmanager")]
     check: bool,
@@ -55,10 +59,12 @@ pub fn main() -> ExitCode {
 
     // A script that starts with a comment is no option.
     let is_script = |word: &str| word.starts_with("--") && word.contains('\n');
-    let words = Vec::from_iter(std::env::args_os().map(|word| match word.to_str() {
-        Some(text) if is_script(text) => format!(" {text}").into(),
-        _ => word,
-    }));
+    let words: Vec<_> = std::env::args_os()
+        .map(|word| match word.to_str() {
+            Some(text) if is_script(text) => format!(" {text}").into(),
+            _ => word,
+        })
+        .collect();
 
     match run(Arguments::parse_from(&words), words) {
         Ok(()) => ExitCode::SUCCESS,
@@ -74,7 +80,7 @@ pub fn main() -> ExitCode {
 }
 
 fn run(arguments: Arguments, words: Vec<OsString>) -> Result {
-    let Arguments { script: argument, format, check, mut job } = arguments;
+    let Arguments { script: argument, format, escape_formulas, check, mut job } = arguments;
     let text = read_script(&argument)?;
     let script = Script::read(&text, Functions::built_in(), Vec::new())?;
 
@@ -94,21 +100,24 @@ fn run(arguments: Arguments, words: Vec<OsString>) -> Result {
     script.settings.complete(&mut job)?;
     job.env.extend(script.variables.iter().cloned());
     let env = StreamEnv::new(job);
-    let plan = script.plan(&if is_submitted {
-        Reader::Nobody("on a cluster, nobody would see the answer of a SELECT; write it to a table with INSERT INTO")
+    let reader = if is_submitted {
+        Reader::Nobody(
+            "on a cluster, nobody would see the answer of a SELECT; write it to a table with INSERT INTO",
+        )
     } else {
         Reader::Terminal { has_checkpoints: env.settings().checkpoints.is_some() }
-    })?;
+    };
+    let plan = script.plan(&reader, "")?;
     plan.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
 
     let first_target = plan.inserts.first().map(|(table, _)| table.name.clone());
     let mut builder = Builder::new(&env, &script.settings, String::new());
     if let Some(answer) = builder.add(plan, Default::default())? {
         // A LIMIT must not end the input of other statements.
-        let printer =
-            Printer::new(&answer, format, first_target.is_none().then(|| builder.stop.clone()));
+        let stop = first_target.is_none().then(|| builder.stop.clone());
+        let printer = Printer::new(&answer, Notation { format, escape_formulas }, stop);
         builder
-            .flow(answer.flow)
+            .answer(answer)
             .global()
             .operate("answer", printer)
             .parallelism(1)
@@ -125,7 +134,17 @@ fn run(arguments: Arguments, words: Vec<OsString>) -> Result {
         env.graph(&name)?;
         return Ok(tidegate::stdout::print(format_args!("the script is valid\n"))?);
     }
-    env.execute(&name).map(drop)
+    warn_of_late_rows(env.execute(&name)?.late());
+    Ok(())
+}
+
+fn warn_of_late_rows(count: u64) {
+    if count > 0 {
+        eprintln!(
+            "warning: the result may lack {count} rows that came later than the WATERMARK allows; raise its delay, or SET \
+             'execution.runtime-mode' = 'batch'"
+        );
+    }
 }
 
 fn read_script(argument: &str) -> Result<String> {

@@ -14,8 +14,8 @@ pub mod time;
 mod time_patterns;
 pub mod typed;
 
-use crate::problem::{Planned, Problem, refuse};
-use crate::row::{Outcome, Value, types};
+use crate::problem::{PlanResult, Problem, refuse};
+use crate::row::{Value, ValueResult, types};
 use arrow::datatypes::DataType;
 use datafusion_expr::ScalarUDF;
 use std::collections::BTreeMap;
@@ -23,11 +23,12 @@ use std::sync::Arc;
 use typed::Typed;
 
 /// Checks the arguments of a call, and returns its expression.
-pub type Binder = Arc<dyn Fn(Vec<Typed>) -> Planned<Typed> + Send + Sync>;
+pub type Binder = Arc<dyn Fn(Vec<Typed>) -> PlanResult<Typed> + Send + Sync>;
 
 /// The forms `row.name`, `array[1]` and `LIKE` become calls of these.
 const UNLISTED: [&str; 3] = ["field", "item", "like"];
 
+/// The functions of a script, by their names in lower case.
 #[derive(Clone, Default)]
 pub struct Functions(BTreeMap<String, Binder>);
 
@@ -74,7 +75,7 @@ impl Functions {
     pub fn add(
         &mut self,
         signature: &str,
-        bind: impl Fn(Vec<Typed>) -> Planned<Typed> + Clone + Send + Sync + 'static,
+        bind: impl Fn(Vec<Typed>) -> PlanResult<Typed> + Clone + Send + Sync + 'static,
     ) {
         let (names, parameters) =
             signature.trim_end_matches(')').split_once('(').expect("a signature has parentheses");
@@ -93,7 +94,12 @@ impl Functions {
     }
 
     /// Adds a function of single values, whose result is `NULL` if an argument is.
-    fn add_strict(&mut self, signature: &str, result: DataType, compute: fn(&[Value]) -> Outcome) {
+    fn add_strict(
+        &mut self,
+        signature: &str,
+        result: DataType,
+        compute: fn(&[Value]) -> ValueResult,
+    ) {
         self.add(signature, move |arguments| Typed::strict(arguments, result.clone(), compute));
     }
 
@@ -103,7 +109,11 @@ impl Functions {
     }
 }
 
-fn convert_arguments(function: &str, parameters: &str, arguments: &[Typed]) -> Planned<Vec<Typed>> {
+fn convert_arguments(
+    function: &str,
+    parameters: &str,
+    arguments: &[Typed],
+) -> PlanResult<Vec<Typed>> {
     let kinds: Vec<&str> = parameters.split_terminator(", ").collect();
     let required = kinds.iter().filter(|kind| !kind.ends_with('?')).count();
     let repeated = kinds.last().filter(|kind| kind.ends_with(".."));
@@ -115,9 +125,11 @@ fn convert_arguments(function: &str, parameters: &str, arguments: &[Typed]) -> P
     let Some(targets) =
         targets.collect::<Option<Vec<_>>>().filter(|targets| targets.len() >= required)
     else {
-        let found =
-            Vec::from_iter(arguments.iter().map(|argument| types::name(&argument.data_type)))
-                .join(", ");
+        let found = arguments
+            .iter()
+            .map(|argument| types::name(&argument.data_type))
+            .collect::<Vec<_>>()
+            .join(", ");
         refuse!(
             "{function} takes ({parameters}), not ({found}); change the arguments, or convert one with CAST"
         );
@@ -136,7 +148,7 @@ fn target_type(kind: &str, found: &DataType) -> Option<DataType> {
         "number" => (found.is_numeric(), found.clone()),
         "timestamp" => (
             matches!(found, DataType::Timestamp(..) | DataType::Date32 | DataType::Utf8),
-            types::TIMESTAMP,
+            types::FINE_TIMESTAMP,
         ),
         "time" => (
             matches!(found, DataType::Timestamp(..) | DataType::Date32 | DataType::Time32(_)),
@@ -150,7 +162,7 @@ fn target_type(kind: &str, found: &DataType) -> Option<DataType> {
 }
 
 /// Returns the value of an argument that is the same for all rows.
-fn constant(argument: &Typed, role: &str) -> Planned<Value> {
+fn constant(argument: &Typed, role: &str) -> PlanResult<Value> {
     let value = argument.value().filter(|value| !value.is_null());
     value.ok_or_else(|| Problem::new(format_args!("{role} must be a literal")))
 }

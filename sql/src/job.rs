@@ -2,6 +2,8 @@
 
 use crate::operators::aggregate::Aggregates;
 use crate::operators::calc::Calc;
+use crate::operators::held_deletions::HeldDeletions;
+use crate::operators::initial_content::InitialContent;
 use crate::operators::rejects::Rejects;
 use crate::operators::stateful::{Logic, Stateful};
 use crate::operators::windows::{self, Shape, Window};
@@ -21,6 +23,12 @@ use tidegate_engine::graph::JobGraph;
 /// Returns some columns of a stream that a program has made a table.
 pub type ProgramTable = Box<dyn FnOnce(&[usize]) -> Rows>;
 
+/// Returns the uid of the source that reads a table, without the script's prefix.
+pub fn source_uid(table: &str) -> String {
+    format!("from {table}")
+}
+
+/// Builds the streams of one script.
 pub struct Builder<'a> {
     env: &'a StreamEnv,
     settings: &'a Settings,
@@ -37,7 +45,7 @@ impl<'a> Builder<'a> {
         Builder { env, settings, prefix, scans: Vec::new(), stop: Stop::default() }
     }
 
-    /// Adds the sources and all that is written to tables. Returns the `SELECT`, which the caller adds with [`Builder::flow`].
+    /// Adds the sources and all that is written to tables. Returns the `SELECT`, which the caller adds with [`Builder::answer`].
     pub fn add(
         &mut self,
         plan: Plan,
@@ -59,14 +67,15 @@ impl<'a> Builder<'a> {
     }
 
     fn scan(&self, scan: Scan, stream: Option<ProgramTable>) -> Result<Vec<Rows>> {
-        let Scan { table, columns, calc, readers } = scan;
-        let uid = format!("from {}", table.name);
+        let Scan { table, columns, calc, readers, is_awaited } = scan;
+        let uid = source_uid(&table.name);
         let reading = Reading {
             env: self.env,
             table: &table,
             columns: &columns,
             on_error: self.settings.on_error(),
             stop: self.stop.clone(),
+            is_awaited,
         };
         let mut rows = match stream {
             Some(stream) => stream(&columns),
@@ -74,10 +83,13 @@ impl<'a> Builder<'a> {
         };
 
         if let Some(mut calc) = calc {
+            calc.is_of_source = true;
             calc.keeps_origins = true;
             rows = self.calc(rows, calc, &uid);
         }
         if let Some(delay) = table.watermark_delay {
+            // In batch mode, no row is late.
+            let delay = if self.settings.is_batch { i64::MAX } else { delay };
             rows =
                 watermarks::assign(rows, delay, table.idle_timeout.or(self.settings.idle_timeout));
             rows = self.named(rows, &format!("watermarks of {}", table.name));
@@ -95,26 +107,46 @@ impl<'a> Builder<'a> {
 
     fn insert(&mut self, table: &Table, answer: Answer) -> Result {
         let keys = answer.flow.calc.keys;
-        let mut rows = self.flow(answer.flow);
-        if keys > 0 && !answer.changes {
-            // Two subtasks must not write one key. The changes of a key come from one already.
-            rows = rows
-                .key_by(key_of(keys))
-                .operate("keys", Identity)
-                .map(|keyed| keyed.value)
-                .boxed();
-        }
+        let rows = self.answer(answer);
 
         let name = format!("into {}", table.name);
         table.write(rows, keys)?.name(&name).uid(&format!("{}{name}", self.prefix));
         Ok(())
     }
 
-    pub fn flow(&mut self, Flow { uid, node, calc }: Flow) -> Rows {
+    /// Adds the steps of a statement. If it has a key, all rows of that come from one subtask.
+    pub fn answer(&mut self, answer: Answer) -> Rows {
+        let keys = answer.flow.calc.keys;
+        let rows = self.flow(answer.flow);
+
+        if answer.holds_deletions {
+            rows.operate("hold deletions", HeldDeletions::new(keys)).boxed()
+        } else if keys > 0 && !answer.changes {
+            rows.key_by(key_of(keys)).operate("keys", Identity).map(|keyed| keyed.value).boxed()
+        } else {
+            rows
+        }
+    }
+
+    /// Returns the next stream of a scan, and the name that tells it from the others.
+    fn reader_of(&mut self, scan: usize, uid: &str) -> (Rows, String) {
+        let name = format!("{uid}#{}", self.scans[scan].len());
+        (self.scans[scan].pop().expect("the plan has counted the readers"), name)
+    }
+
+    fn flow(&mut self, Flow { uid, node, calc }: Flow) -> Rows {
         let rows = match *node {
             Node::Scan(index) => {
-                let rows = self.scans[index].pop().expect("the plan has counted the readers");
-                return self.calc(rows, calc, &format!("{uid}#{}", self.scans[index].len() + 1));
+                let (rows, name) = self.reader_of(index, &uid);
+                return self.calc(rows, calc, &name);
+            }
+            Node::AwaitedScan(index) => {
+                let (rows, name) = self.reader_of(index, &uid);
+                return self.calc(
+                    rows.operate("initial content", InitialContent).boxed(),
+                    calc,
+                    &name,
+                );
             }
             Node::WindowAggregate(input, window, aggregates) => {
                 let rows = self.window_aggregate(input, window, aggregates, &uid);

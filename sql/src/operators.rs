@@ -4,6 +4,10 @@ pub mod accumulator;
 pub mod aggregate;
 pub mod as_of;
 pub mod calc;
+pub mod exact_floats;
+pub mod held;
+pub mod held_deletions;
+pub mod initial_content;
 pub mod join;
 pub mod latest;
 pub mod lookup;
@@ -13,3 +17,6 @@ pub mod slots;
 pub mod stateful;
 pub mod top;
 pub mod windows;
+
+#[cfg(test)]
+mod tests;

@@ -1,8 +1,12 @@
 //! The options of `WITH` and `SET`, and the variables in their values.
 
-use crate::problem::{Planned, Position, Problem, refuse};
+use crate::problem::{PlanResult, Position, Problem, refuse};
 use std::time::Duration;
 
+/// The names of a unit, and its size.
+type Unit = (&'static [&'static str], u64);
+
+/// One `'name' = 'value'`.
 #[derive(Clone)]
 pub struct Setting {
     pub name: String,
@@ -19,7 +23,7 @@ impl Setting {
         .at(self.position)
     }
 
-    pub fn choice<T: Clone>(&self, choices: &[(&str, T)]) -> Planned<T> {
+    pub fn choice<T: Clone>(&self, choices: &[(&str, T)]) -> PlanResult<T> {
         match choices.iter().find(|(name, _)| name.eq_ignore_ascii_case(&self.value)) {
             Some((_, chosen)) => Ok(chosen.clone()),
             None => {
@@ -29,36 +33,40 @@ impl Setting {
         }
     }
 
-    pub fn flag(&self) -> Planned<bool> {
+    pub fn flag(&self) -> PlanResult<bool> {
         self.choice(&[("true", true), ("false", false)])
     }
 
-    pub fn duration(&self) -> Planned<Duration> {
-        let units = [
-            (" ms milli millisecond", 1),
-            ("s sec second", 1000),
-            ("m min minute", 60_000),
-            ("h hour", 3_600_000),
-            ("d day", 86_400_000),
+    pub fn duration(&self) -> PlanResult<Duration> {
+        let units: [Unit; 5] = [
+            (&["", "ms", "milli", "millisecond"], 1),
+            (&["s", "sec", "second"], 1000),
+            (&["m", "min", "minute"], 60_000),
+            (&["h", "hour"], 3_600_000),
+            (&["d", "day"], 86_400_000),
         ];
         self.quantity(&units)
             .map(Duration::from_millis)
             .ok_or_else(|| self.invalid("a time such as '30 s', '5 min' or '7 d'"))
     }
 
-    pub fn bytes(&self) -> Planned<u64> {
-        let units = [(" b byte", 1), ("k kb", 1 << 10), ("m mb", 1 << 20), ("g gb", 1 << 30)];
+    pub fn bytes(&self) -> PlanResult<u64> {
+        let units: [Unit; 4] = [
+            (&["", "b", "byte"], 1),
+            (&["k", "kb"], 1 << 10),
+            (&["m", "mb"], 1 << 20),
+            (&["g", "gb"], 1 << 30),
+        ];
         self.quantity(&units).ok_or_else(|| self.invalid("a size such as '128 MB'"))
     }
 
-    /// Reads a number and one of the names of a unit. A list of names that starts with a space allows none.
-    fn quantity(&self, units: &[(&str, u64)]) -> Option<u64> {
+    /// Reads a number and one of the names of a unit.
+    fn quantity(&self, units: &[Unit]) -> Option<u64> {
         let text = self.value.trim().to_lowercase();
         let (number, unit) = text.split_at(
             text.find(|character: char| !character.is_ascii_digit()).unwrap_or(text.len()),
         );
-        let factor_of =
-            |unit: &str| units.iter().find(|(names, _)| names.split(' ').any(|name| name == unit));
+        let factor_of = |unit: &str| units.iter().find(|(names, _)| names.contains(&unit));
 
         let (_, factor) =
             factor_of(unit.trim()).or(factor_of(unit.trim().trim_end_matches('s')))?;
@@ -86,7 +94,7 @@ impl Setting {
     }
 
     /// Replaces each `${NAME}` with that variable of the environment, and returns the names.
-    pub fn expand(&mut self) -> Planned<Vec<String>> {
+    pub fn expand(&mut self) -> PlanResult<Vec<String>> {
         let mut names = Vec::new();
         let mut expanded = String::new();
         let mut rest = &*self.value;
@@ -107,6 +115,7 @@ impl Setting {
     }
 }
 
+/// The options of a table or a script. Of two with one name, the later one counts.
 #[derive(Clone, Default)]
 pub struct Options(pub Vec<Setting>);
 
@@ -122,12 +131,12 @@ impl Options {
     pub fn read<T>(
         &self,
         name: &str,
-        read: impl FnOnce(&Setting) -> Planned<T>,
-    ) -> Planned<Option<T>> {
+        read: impl FnOnce(&Setting) -> PlanResult<T>,
+    ) -> PlanResult<Option<T>> {
         self.get(name).map(read).transpose()
     }
 
-    pub fn required(&self, name: &str) -> Planned<&Setting> {
+    pub fn required(&self, name: &str) -> PlanResult<&Setting> {
         if let Some(found) = self.get(name) {
             return Ok(found);
         }
@@ -139,20 +148,28 @@ impl Options {
         }
     }
 
-    /// Refuses all but some options. The lists have their names with spaces between them; `prefix.*` stands for many.
-    pub fn allow_only(&self, lists: &[&str]) -> Planned {
-        let known = || lists.iter().flat_map(|list| list.split_whitespace());
-        match self.0.iter().find(|option| !lists.iter().any(|list| is_listed(&option.name, list))) {
+    /// Refuses all options that are in none of the lists.
+    pub fn allow_only(&self, lists: &[&[&str]]) -> PlanResult {
+        self.allow_with(lists, &[])
+    }
+
+    /// Does the same, and also allows the options `of_formats`.
+    pub fn allow_with(&self, lists: &[&[&str]], of_formats: &[String]) -> PlanResult {
+        let mut known = lists.concat();
+        known.extend(of_formats.iter().map(String::as_str));
+
+        match self.0.iter().find(|option| !is_listed(&option.name, &known)) {
             Some(unknown) => {
-                Err(Problem::unknown("option", &unknown.name, known()).at(unknown.position))
+                Err(Problem::unknown("option", &unknown.name, known).at(unknown.position))
             }
             None => Ok(()),
         }
     }
 }
 
-pub fn is_listed(name: &str, list: &str) -> bool {
-    list.split_whitespace().any(|known| {
-        known.strip_suffix('*').map_or(known == name, |prefix| name.starts_with(prefix))
+/// Returns `true` if a list has a name. In it, `prefix.*` stands for many.
+pub fn is_listed(name: &str, list: &[&str]) -> bool {
+    list.iter().any(|known| {
+        known.strip_suffix('*').map_or(*known == name, |prefix| name.starts_with(prefix))
     })
 }

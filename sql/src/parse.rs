@@ -12,7 +12,7 @@ pub use table::{ColumnSource, TableDefinition};
 pub use types::type_named;
 
 use crate::options::Setting;
-use crate::problem::{Planned, Position, Problem, refuse};
+use crate::problem::{PlanResult, Position, Problem, refuse};
 use datafusion_sql::sqlparser::ast::{Ident, Query};
 use datafusion_sql::sqlparser::parser::{IsOptional, Parser, ParserError};
 use datafusion_sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan, Tokenizer};
@@ -23,6 +23,7 @@ const MAX_DEPTH: usize = 50;
 /// The most operators in one expression, and the most tables and subqueries in one query.
 const MAX_PARTS: usize = 200;
 
+/// What one statement asks for.
 pub enum Command {
     Table {
         definition: Box<TableDefinition>,
@@ -50,7 +51,7 @@ pub enum Command {
 /// The text between two semicolons.
 pub struct Statement(Vec<TokenWithSpan>);
 
-pub fn split(script: &str) -> Planned<Vec<Statement>> {
+pub fn split(script: &str) -> PlanResult<Vec<Statement>> {
     if script.len() > MAX_SCRIPT_BYTES {
         refuse!(
             "the script is longer than 1 MB; put long lists of values into a file, and join it"
@@ -78,7 +79,7 @@ fn is_options_hint(token: &Token) -> bool {
 }
 
 impl Statement {
-    pub fn parse(&self) -> Planned<Command> {
+    pub fn parse(&self) -> PlanResult<Command> {
         self.check_size()?;
 
         let dialect = Flink::new(self.0.len());
@@ -114,7 +115,7 @@ impl Statement {
     }
 
     /// Refuses what the parser would turn into a tree that is too deep for the stack.
-    fn check_size(&self) -> Planned {
+    fn check_size(&self) -> PlanResult {
         let mut depth = 0_usize;
         let mut links = 0;
 
@@ -157,7 +158,7 @@ fn too_many_tables() -> Problem {
     ))
 }
 
-fn command(parser: &mut Parser<'_>) -> Planned<Command> {
+fn command(parser: &mut Parser<'_>) -> PlanResult<Command> {
     let is_frame = ["EXECUTE STATEMENT SET BEGIN", "BEGIN STATEMENT SET", "END"]
         .iter()
         .any(|frame| take(parser, frame));
@@ -184,7 +185,7 @@ fn command(parser: &mut Parser<'_>) -> Planned<Command> {
     }
 }
 
-fn create(parser: &mut Parser<'_>) -> Planned<Command> {
+fn create(parser: &mut Parser<'_>) -> PlanResult<Command> {
     take(parser, "TEMPORARY");
     take(parser, "SYSTEM");
     let kind = parser.next_token();
@@ -217,7 +218,7 @@ fn no_catalogs() -> Problem {
     )
 }
 
-fn name(parser: &mut Parser<'_>) -> Planned<Ident> {
+fn name(parser: &mut Parser<'_>) -> PlanResult<Ident> {
     let name = parser.parse_identifier()?;
     if parser.peek_token().token == Token::Period {
         return Err(no_catalogs().at(position(name.span)));
@@ -230,7 +231,7 @@ fn column_list(parser: &mut Parser<'_>) -> Result<Vec<String>, ParserError> {
     Ok(names.into_iter().map(|name| name.value).collect())
 }
 
-fn skip_comment(parser: &mut Parser<'_>) -> Planned {
+fn skip_comment(parser: &mut Parser<'_>) -> PlanResult {
     if take(parser, "COMMENT") {
         parser.parse_literal_string()?;
     }

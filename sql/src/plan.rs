@@ -25,6 +25,8 @@ pub struct Flow {
 pub enum Node {
     /// The rows of [`Plan::scans`] at this index.
     Scan(usize),
+    /// The same, for a join that waits for what the table had at the start.
+    AwaitedScan(usize),
     Values(Vec<Row>),
     Union(Vec<Flow>),
     /// Repeats each row for each of its windows.
@@ -45,17 +47,23 @@ pub struct Scan {
     /// Computes the event time, if the table has one.
     pub calc: Option<Calc>,
     pub readers: usize,
+    /// One of them is an [`Node::AwaitedScan`].
+    pub is_awaited: bool,
 }
 
+/// The rows of one statement.
 pub struct Answer {
     pub flow: Flow,
     pub columns: Fields,
     pub changes: bool,
+    /// It has a key, and a deletion may be only the first half of an update.
+    pub holds_deletions: bool,
     pub is_bounded: bool,
     /// The answer is complete once it has so many rows.
     pub limit: Option<usize>,
 }
 
+/// All that one job reads, computes and writes.
 #[derive(Default)]
 pub struct Plan {
     pub scans: Vec<Scan>,

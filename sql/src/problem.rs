@@ -4,7 +4,7 @@ use std::fmt::{self, Display};
 use tidegate::Error;
 
 /// The result of planning.
-pub type Planned<T = ()> = Result<T, Problem>;
+pub type PlanResult<T = ()> = Result<T, Problem>;
 
 /// A place in the script. Both numbers start at 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,6 +13,7 @@ pub struct Position {
     pub column: u64,
 }
 
+/// The reason why a script is refused.
 #[derive(Clone, Debug)]
 pub struct Problem {
     message: String,

@@ -2,6 +2,8 @@
 
 mod function;
 mod records;
+#[cfg(test)]
+mod tests;
 
 pub use function::RustFunction;
 
@@ -13,8 +15,9 @@ use crate::problem::Problem;
 use crate::row::RowChange;
 use crate::script::{Reader, Script};
 use crate::settings::OF_JOB;
+use crate::steps::Wish;
 use crate::tables::{Rows, Table};
-use records::{InBatches, RecordType};
+use records::{InBatches, KeyType, RecordType};
 use std::collections::BTreeMap;
 use tidegate::prelude::*;
 use tidegate::stream::Record;
@@ -24,7 +27,7 @@ use tidegate::stream::Record;
 /// Any struct with serde's derives can be a table or an answer. The script may declare more tables, and write to them.
 ///
 #[doc = concat!("```no_run\n", include_str!("../examples/long_haul.rs"), "```")]
-#[must_use = "it does nothing until `query`, `changes` or `execute` is called"]
+#[must_use = "it does nothing until `query`, `changes_by` or `execute` is called"]
 pub struct Sql<'a> {
     env: &'a StreamEnv,
     prefix: String,
@@ -115,12 +118,46 @@ impl<'a> Sql<'a> {
     ///
     /// Over input that ends, these are the final rows. Otherwise the query must only append, as one with windows does.
     pub fn query<T: Record>(self, script: &str) -> Result<DataStream<T>> {
-        Ok(self.answer(script, false)?.filter_map(|change| change.after).boxed())
+        let changes = self.answer(script, Wish::FinalRows, KeyType::<()>::of(0)?)?;
+        Ok(changes.filter_map(|change| change.after).boxed())
+    }
+
+    /// Returns each change of the answer, with the old and the new version of its row. The columns in `key` identify a row.
+    ///
+    /// `K` is the type of the only such column, or a tuple or struct that takes them in order. An answer with a single row has
+    /// no such columns, and the key `()`. Of several rows with one key, the newest counts.
+    ///
+    /// ```no_run
+    /// use tidegate::prelude::*;
+    /// use tidegate_sql::Sql;
+    ///
+    /// #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
+    /// struct Sale { shop: String, cents: i64 }
+    ///
+    /// # fn main() -> Result {
+    /// let env = StreamEnv::with_parallelism(2);
+    /// let sales = env.source("sales", Values::new([Sale { shop: "a".into(), cents: 10 }]));
+    /// let query = "SELECT shop, sum(cents) AS cents FROM sales GROUP BY shop";
+    /// let totals = Sql::new(&env).table("sales", sales).changes_by::<String, Sale>(&["shop"], query)?;
+    /// totals.map(|change| format!("{}: {:?}", change.key, change.after)).sink("totals", Print::new());
+    /// # env.execute("totals").map(drop) }
+    /// ```
+    pub fn changes_by<K: Record, T: Record>(
+        self,
+        key: &[&str],
+        script: &str,
+    ) -> Result<DataStream<Change<K, T>>> {
+        let key_type = KeyType::<K>::of(key.len())?;
+        let fields = key_type.columns();
+        self.answer(script, Wish::KeyedChanges { columns: key, fields: &fields }, key_type)
     }
 
     /// Returns each change of the answer, with the old and the new version of its row.
+    #[deprecated(
+        note = "all rows have the key `()`, so later steps take them for one row; use `changes_by`"
+    )]
     pub fn changes<T: Record>(self, script: &str) -> Result<DataStream<Change<(), T>>> {
-        self.answer(script, true)
+        self.answer(script, Wish::Changes, KeyType::of(0)?)
     }
 
     /// Adds a script whose statements write to tables. They run when the job does.
@@ -132,31 +169,33 @@ impl<'a> Sql<'a> {
         .map(drop)
     }
 
-    fn answer<T: Record>(
+    fn answer<K: Record, T: Record>(
         self,
         script: &str,
-        wants_changes: bool,
-    ) -> Result<DataStream<Change<(), T>>> {
+        wish: Wish<'_>,
+        key_type: KeyType<K>,
+    ) -> Result<DataStream<Change<K, T>>> {
         let record_type = RecordType::of::<T>()?;
-        let rows =
-            self.add(script, &Reader::Program { fields: &record_type.columns, wants_changes })?;
+        let rows = self.add(script, &Reader::Program { fields: &record_type.columns, wish })?;
         let rows = rows.ok_or_else(|| {
             Error::user("the script has no SELECT; add one, or call .execute(..)")
         })?;
 
+        let skipped = key_type.columns().len();
         let convert = move |changes: Vec<RowChange>| {
-            let rows =
-                Vec::from_iter(changes.iter().flat_map(RowChange::versions).map(|(_, row)| row));
+            let newest: Vec<_> = changes.iter().map(RowChange::row).collect();
+            let keys = key_type.to_keys(&newest)?;
+
+            let versions = changes.iter().flat_map(RowChange::versions);
+            let rows: Vec<_> = versions.map(|(_, row)| &row[skipped..]).collect();
             let mut records = record_type.to_records(&rows)?.into_iter();
-            let mut next_if = |is_present: bool| if is_present { records.next() } else { None };
-            Ok(changes
-                .iter()
-                .map(|change| Change {
-                    key: (),
-                    before: next_if(change.before.is_some()),
-                    after: next_if(change.after.is_some()),
-                })
-                .collect())
+
+            let to_change = |(change, key): (&RowChange, K)| {
+                let before = change.before.as_ref().and_then(|_| records.next());
+                let after = change.after.as_ref().and_then(|_| records.next());
+                Change { key, before, after }
+            };
+            Ok(changes.iter().zip(keys).map(to_change).collect())
         };
         Ok(rows.operate("to records", InBatches::new(convert)).boxed())
     }
@@ -175,9 +214,9 @@ impl<'a> Sql<'a> {
             .into());
         }
 
-        let plan = script.plan(reader)?;
+        let plan = script.plan(reader, &self.prefix)?;
         plan.warnings.iter().for_each(|warning| tidegate::eprintln!("warning: {warning}"));
         let mut builder = Builder::new(self.env, &script.settings, self.prefix);
-        Ok(builder.add(plan, self.streams)?.map(|answer| builder.flow(answer.flow)))
+        Ok(builder.add(plan, self.streams)?.map(|answer| builder.answer(answer)))
     }
 }

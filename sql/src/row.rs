@@ -23,7 +23,7 @@ use tidegate_engine::origin::KeptOrigin;
 pub type Row = Box<[Value]>;
 
 /// The result of work on one row, or the reason why that row is bad.
-pub type Outcome<T = Value> = Result<T, String>;
+pub type ValueResult<T = Value> = Result<T, String>;
 
 /// An insertion, update or deletion. All streams of a query have this type, so that each operator is compiled once.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -46,6 +46,16 @@ impl RowChange {
 
     pub fn delete(row: Row) -> Self {
         RowChange::new(Some(row), None)
+    }
+
+    /// Returns `true` for a change without a row. A source emits one to say that it has read what its table had at the start.
+    pub fn is_empty(&self) -> bool {
+        self.before.is_none() && self.after.is_none()
+    }
+
+    /// Iterates over the versions of the row that it has.
+    pub fn rows_mut(&mut self) -> impl Iterator<Item = &mut Row> {
+        self.before.iter_mut().chain(&mut self.after)
     }
 
     /// Returns the newest version of the row.

@@ -5,9 +5,9 @@ use crate::functions::Functions;
 use crate::options::{Options, Setting};
 use crate::parse::{self, Command, Statement};
 use crate::plan::Plan;
-use crate::problem::{Planned, refuse};
+use crate::problem::{PlanResult, refuse};
 use crate::settings::Settings;
-use crate::steps::{Planner, Query};
+use crate::steps::{Planner, Query, Wish};
 use crate::tables::Table;
 use arrow::datatypes::Fields;
 use tidegate_engine::error::catch;
@@ -22,12 +22,13 @@ pub enum Reader<'a> {
     },
     Program {
         fields: &'a Fields,
-        wants_changes: bool,
+        wish: Wish<'a>,
     },
     /// There must be no `SELECT`, for this reason.
     Nobody(&'static str),
 }
 
+/// The tables, settings and queries of a text.
 pub struct Script {
     catalog: Catalog,
     queries: Vec<(Statement, Target, Query)>,
@@ -39,13 +40,14 @@ pub struct Script {
     warnings: Vec<String>,
 }
 
+/// The receiver of one query.
 enum Target {
     Table { name: String, columns: Vec<String> },
     Reader,
 }
 
 impl Script {
-    pub fn read(text: &str, functions: Functions, tables: Vec<CatalogTable>) -> Planned<Self> {
+    pub fn read(text: &str, functions: Functions, tables: Vec<CatalogTable>) -> PlanResult<Self> {
         on_large_stack(|| {
             let mut script = Script {
                 catalog: Catalog::new(functions),
@@ -67,12 +69,13 @@ impl Script {
                 refuse!("the script has nothing to run; add a SELECT or an INSERT INTO");
             }
 
+            script.warnings.append(script.catalog.warnings());
             script.settings = Settings::new(script.settings.options)?;
             Ok(script)
         })
     }
 
-    fn apply(&mut self, command: Command) -> Planned<Option<(Target, Query)>> {
+    fn apply(&mut self, command: Command) -> PlanResult<Option<(Target, Query)>> {
         match command {
             Command::Nothing => {}
             Command::Set(mut setting) => {
@@ -107,7 +110,7 @@ impl Script {
         Ok(None)
     }
 
-    fn expand(&mut self, option: &mut Setting) -> Planned {
+    fn expand(&mut self, option: &mut Setting) -> PlanResult {
         if option.has_literal_secret() {
             self.literal_secret.get_or_insert_with(|| option.clone());
         }
@@ -115,10 +118,11 @@ impl Script {
         Ok(())
     }
 
-    pub fn plan(&self, reader: &Reader<'_>) -> Planned<Plan> {
+    /// Plans all queries, for a job in which their uids start with `prefix`.
+    pub fn plan(&self, reader: &Reader<'_>, prefix: &str) -> PlanResult<Plan> {
         on_large_stack(|| {
             let mut plan = Plan { warnings: self.warnings.clone(), ..Plan::default() };
-            let mut planner = Planner::new(&self.catalog, &self.settings);
+            let mut planner = Planner::new(&self.catalog, &self.settings, prefix);
 
             for (statement, target, query) in &self.queries {
                 let planned = match target {
@@ -144,7 +148,7 @@ impl Script {
         name: &str,
         columns: &[String],
         query: &Query,
-    ) -> Planned {
+    ) -> PlanResult {
         let table = &self.catalog.table(name)?.table;
         if plan.inserts.iter().any(|(other, _)| other.name == name) {
             refuse!(near: name, "two statements write to '{name}'; make them one, with UNION ALL");
@@ -159,21 +163,19 @@ fn add_select(
     plan: &mut Plan,
     reader: &Reader<'_>,
     query: &Query,
-) -> Planned {
+) -> PlanResult {
     plan.select = Some(match reader {
         _ if plan.select.is_some() => refuse!(
             "a script has only one SELECT; write the others with INSERT INTO, or run them one by one"
         ),
         Reader::Terminal { has_checkpoints } => planner.print(query, *has_checkpoints)?,
-        Reader::Program { fields, wants_changes } => {
-            planner.for_program(query, fields, *wants_changes)?
-        }
+        Reader::Program { fields, wish } => planner.for_program(query, fields, wish)?,
         Reader::Nobody(reason) => refuse!("{reason}"),
     });
     Ok(())
 }
 
-fn check_files(planner: &Planner<'_>, plan: &Plan) -> Planned {
+fn check_files(planner: &Planner<'_>, plan: &Plan) -> PlanResult {
     for (written, _) in &plan.inserts {
         if let Some(read) = planner.tables.iter().find(|read| read.reads_output_of(written)) {
             refuse!(near: &written.name, "'{}' would read what '{}' writes in the same job; write somewhere else, or use a view", read.name, written.name);
@@ -182,7 +184,7 @@ fn check_files(planner: &Planner<'_>, plan: &Plan) -> Planned {
     Ok(())
 }
 
-fn on_large_stack<T: Send>(work: impl FnOnce() -> Planned<T> + Send) -> Planned<T> {
+fn on_large_stack<T: Send>(work: impl FnOnce() -> PlanResult<T> + Send) -> PlanResult<T> {
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new()
             .stack_size(STACK_BYTES)

@@ -1,17 +1,34 @@
 //! The settings of `SET`. They hold for the whole script, wherever they stand.
 
 use crate::options::{Options, Setting, is_listed};
-use crate::problem::Planned;
+use crate::problem::PlanResult;
 use tidegate::prelude::*;
 
-const KNOWN: &str = "execution.runtime-mode table.exec.state.ttl table.exec.source.idle-timeout table.exec.on-error \
-    table.exec.dead-letters.path table.local-time-zone";
+const KNOWN: &[&str] = &[
+    "execution.runtime-mode",
+    "table.exec.state.ttl",
+    "table.exec.source.idle-timeout",
+    "table.exec.on-error",
+    "table.exec.dead-letters.path",
+    "table.local-time-zone",
+];
 /// Options of the job, which the command line overrides.
-pub const OF_JOB: &str = "pipeline.name parallelism.default execution.checkpointing.interval execution.checkpointing.dir";
+pub const OF_JOB: &[&str] = &[
+    "pipeline.name",
+    "parallelism.default",
+    "execution.checkpointing.interval",
+    "execution.checkpointing.dir",
+];
 /// These tune Flink, and change no answer.
-const IGNORED: &str =
-    "sql-client.* table.exec.mini-batch.* table.optimizer.* table.dml-sync pipeline.object-reuse";
+const IGNORED: &[&str] = &[
+    "sql-client.*",
+    "table.exec.mini-batch.*",
+    "table.optimizer.*",
+    "table.dml-sync",
+    "pipeline.object-reuse",
+];
 
+/// The settings that decide how queries run.
 pub struct Settings {
     pub is_batch: bool,
     pub time_to_live: Option<i64>,
@@ -21,11 +38,11 @@ pub struct Settings {
 }
 
 impl Settings {
-    pub fn new(options: Options) -> Planned<Self> {
+    pub fn new(options: Options) -> PlanResult<Self> {
         options.allow_only(&[KNOWN, OF_JOB, IGNORED])?;
         if let Some(zone) = options
             .get("table.local-time-zone")
-            .filter(|zone| !is_listed(&zone.value, "UTC GMT Etc/UTC"))
+            .filter(|zone| !is_listed(&zone.value, &["UTC", "GMT", "Etc/UTC"]))
         {
             return Err(zone.invalid(
                 "'UTC', the only zone that is supported; add an INTERVAL for a fixed offset",
@@ -58,7 +75,7 @@ impl Settings {
     }
 
     /// Sets the options of the job that the command line has left open.
-    pub fn complete(&self, job: &mut EnvArgs) -> Planned {
+    pub fn complete(&self, job: &mut EnvArgs) -> PlanResult {
         let parallelism = self.options.read("parallelism.default", |setting| {
             setting
                 .value

@@ -5,10 +5,12 @@
 
 mod aggregate;
 mod columns;
+mod edits;
 mod flow;
 mod join;
 mod names;
 mod output;
+mod reader;
 mod scan;
 mod temporal;
 mod top;
@@ -16,10 +18,11 @@ mod union;
 mod window;
 
 pub use columns::with_offset;
+pub use output::Wish;
 
 use crate::catalog::{Catalog, CatalogTable};
 use crate::operators::stateful::Timing;
-use crate::problem::{Planned, refuse};
+use crate::problem::{PlanResult, refuse};
 use crate::row::Row;
 use crate::settings::Settings;
 use crate::tables::Table;
@@ -31,6 +34,7 @@ use std::sync::Arc;
 /// A query whose names are resolved.
 pub type Query = LogicalPlan;
 
+/// The part of a query that one operator computes.
 #[expect(clippy::large_enum_variant, reason = "a step is always boxed as a whole")]
 enum Step {
     /// A table, with an id for each stored column and one for a computed event time.
@@ -52,27 +56,40 @@ struct Relation {
     traits: Traits,
 }
 
+/// What the first pass knows of a relation's rows.
 #[derive(Clone, Default)]
 struct Traits {
     /// Rows are also updated or deleted.
     changes: bool,
+    /// Its step gets such rows, so it may show the result of [half an update](crate::operators::held).
+    has_halves: bool,
+    /// Rows come from a table of changes, which may take them back at any later time.
+    is_permanent: bool,
     is_bounded: bool,
-    /// The names of the tables below it.
+    /// Describes the tables below it. Checkpoints contain this text.
     tables: String,
+    /// The names of those tables.
+    sources: Vec<String>,
     /// Columns that identify a changing row. All changes of that row come from one subtask, and so in order.
     key: Option<Vec<Id>>,
 }
 
 impl Traits {
+    /// Returns the traits of a step that has this input.
     fn with_changes(&self, changes: bool) -> Self {
-        Traits { changes, key: None, ..self.clone() }
+        Traits { changes, has_halves: self.changes, key: None, ..self.clone() }
     }
 
+    /// Returns the traits of a step that has both inputs.
     fn and(&self, other: &Traits) -> Self {
+        let changes = self.changes || other.changes;
         Traits {
-            changes: self.changes || other.changes,
+            changes,
+            has_halves: changes,
+            is_permanent: self.is_permanent || other.is_permanent,
             is_bounded: self.is_bounded && other.is_bounded,
             tables: format!("{} and {}", self.tables, other.tables),
+            sources: [&self.sources[..], &other.sources].concat(),
             key: None,
         }
     }
@@ -90,11 +107,11 @@ impl Relation {
     }
 
     /// Rewrites an expression over the results of `plan` into one over the columns of the step.
-    fn bind(&self, expr: &Expr, plan: &LogicalPlan) -> Planned<Expr> {
+    fn bind(&self, expr: &Expr, plan: &LogicalPlan) -> PlanResult<Expr> {
         resolve(expr, plan.schema(), &self.outputs)
     }
 
-    fn bind_all(&self, exprs: &[Expr], plan: &LogicalPlan) -> Planned<Vec<Expr>> {
+    fn bind_all(&self, exprs: &[Expr], plan: &LogicalPlan) -> PlanResult<Vec<Expr>> {
         exprs.iter().map(|expr| self.bind(expr, plan)).collect()
     }
 }
@@ -103,6 +120,8 @@ impl Relation {
 pub struct Planner<'a> {
     catalog: &'a Catalog,
     settings: &'a Settings,
+    /// The start of all uids in the job.
+    prefix: &'a str,
     columns: Vec<ColumnInfo>,
     readings: Vec<scan::Reading>,
     /// All tables that are read or looked up.
@@ -117,10 +136,11 @@ pub struct Planner<'a> {
 }
 
 impl<'a> Planner<'a> {
-    pub fn new(catalog: &'a Catalog, settings: &'a Settings) -> Self {
+    pub fn new(catalog: &'a Catalog, settings: &'a Settings, prefix: &'a str) -> Self {
         Planner {
             catalog,
             settings,
+            prefix,
             columns: Vec::new(),
             readings: Vec::new(),
             tables: Vec::new(),
@@ -132,12 +152,12 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns the rows of `plan` that meet some conditions over its results.
-    fn lower(&mut self, plan: &LogicalPlan, mut conditions: Vec<Expr>) -> Planned<Relation> {
+    fn lower(&mut self, plan: &LogicalPlan, mut conditions: Vec<Expr>) -> PlanResult<Relation> {
         let below = |values: &[Expr]| {
             conditions
                 .iter()
                 .map(|condition| resolve(condition, plan.schema(), values))
-                .collect::<Planned<Vec<_>>>()
+                .collect::<PlanResult<Vec<_>>>()
         };
 
         let mut relation = match plan {
@@ -146,8 +166,8 @@ impl<'a> Planner<'a> {
             }
             LogicalPlan::Join(node) => return self.join(node, conditions),
             LogicalPlan::SubqueryAlias(node) => {
-                let columns =
-                    Vec::from_iter(node.input.schema().columns().into_iter().map(Expr::from));
+                let columns: Vec<_> =
+                    node.input.schema().columns().into_iter().map(Expr::from).collect();
                 self.scope.push(node.alias.table().to_owned());
                 let relation = self.lower(&node.input, below(&columns)?);
                 self.scope.pop();
@@ -188,7 +208,7 @@ impl<'a> Planner<'a> {
             .map(String::as_str)
             .chain([kind])
             .filter(|name| !name.is_empty() && !name.starts_with('$'));
-        let uid = Vec::from_iter(names).join("/");
+        let uid = names.collect::<Vec<_>>().join("/");
 
         match *self.uids.entry(uid.clone()).and_modify(|count| *count += 1).or_insert(1) {
             1 => uid,
@@ -203,5 +223,16 @@ impl<'a> Planner<'a> {
 
     fn at_once(&self) -> Timing {
         Timing::AtOnce { time_to_live: self.settings.time_to_live }
+    }
+
+    /// Returns `true` if the rows of an input must outlast the time to live, because a step `is_counting` them.
+    fn must_keep(&mut self, input: &Traits, is_counting: bool) -> bool {
+        let must_keep = input.is_permanent && is_counting && self.settings.time_to_live.is_some();
+        if must_keep {
+            let warning = "'table.exec.state.ttl' doesn't apply to the rows of a table of changes that are summed or ranked, \
+                           nor to their results: the update of a forgotten row would count it twice";
+            flow::position_or_push(&mut self.warnings, warning.to_owned());
+        }
+        must_keep
     }
 }

@@ -15,19 +15,32 @@ pub mod watermarks;
 
 use crate::options::{Options, Setting, is_listed};
 use crate::parse::{ColumnSource, TableDefinition};
-use crate::problem::{Planned, Problem, refuse};
+use crate::problem::{PlanResult, Problem, refuse};
 use crate::row::{RowChange, types};
 use arrow::datatypes::{DataType, Fields};
 use format::Kind;
 use tidegate::prelude::*;
 
+/// The stream between any two operators of a query.
 pub type Rows = DataStream<RowChange>;
 
-const COMMON_OPTIONS: &str = "connector scan.watermark.idle-timeout";
+const COMMON_OPTIONS: &[&str] = &["connector", "scan.watermark.idle-timeout"];
 /// Options of Flink that change no row, and have no counterpart here.
-const IGNORED_OPTIONS: &str = "sink.parallelism scan.parallelism sink.buffer-flush.* sink.max-retries lookup.* scan.fetch-size driver \
-    sink.partition-commit.* partition.time-extractor.* sink.rolling-policy.check-interval decoding.plugin.name";
+const IGNORED_OPTIONS: &[&str] = &[
+    "sink.parallelism",
+    "scan.parallelism",
+    "sink.buffer-flush.*",
+    "sink.max-retries",
+    "lookup.*",
+    "scan.fetch-size",
+    "driver",
+    "sink.partition-commit.*",
+    "partition.time-extractor.*",
+    "sink.rolling-policy.check-interval",
+    "decoding.plugin.name",
+];
 
+/// A table that a connector reads or writes.
 pub struct Table {
     pub name: String,
     /// All but the computed columns.
@@ -37,8 +50,11 @@ pub struct Table {
     pub idle_timeout: Option<Duration>,
     metadata: Vec<MetadataColumn>,
     connector: Connector,
+    /// Warnings about inferred types, each with the column that it concerns, or none for the whole file.
+    doubts: Vec<(Option<usize>, String)>,
 }
 
+/// The place of a table's rows.
 enum Connector {
     Files(files::Files),
     Kafka(Box<kafka::Kafka>),
@@ -53,6 +69,7 @@ enum Connector {
     },
 }
 
+/// A column that comes from the place of a record, not from its content.
 #[derive(Clone, Copy)]
 struct MetadataColumn {
     column: usize,
@@ -60,6 +77,7 @@ struct MetadataColumn {
     is_virtual: bool,
 }
 
+/// The content of such a column.
 #[derive(Clone, Copy, PartialEq)]
 enum Metadata {
     Time,
@@ -68,10 +86,13 @@ enum Metadata {
     Offset,
 }
 
+/// The rows that can be written to a table.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Accepts {
     NewRows,
     Upserts,
+    /// Changes with their old versions, which a reader applies by the primary key.
+    KeyedChanges,
     Changes,
 }
 
@@ -85,6 +106,7 @@ impl Table {
             idle_timeout: None,
             metadata: Vec::new(),
             connector,
+            doubts: Vec::new(),
         }
     }
 
@@ -92,15 +114,14 @@ impl Table {
         Table::of(name, columns, Connector::Program { is_bounded })
     }
 
-    pub fn new(definition: &TableDefinition, warnings: &mut Vec<String>) -> Planned<Self> {
+    pub fn new(definition: &TableDefinition, warnings: &mut Vec<String>) -> PlanResult<Self> {
         let mut options =
             Options(definition.options.iter().cloned().map(with_present_name).collect());
-        let ignored = Vec::from_iter(
-            options
-                .0
-                .extract_if(.., |option| is_listed(&option.name, IGNORED_OPTIONS))
-                .map(|option| option.name),
-        );
+        let ignored: Vec<_> = options
+            .0
+            .extract_if(.., |option| is_listed(&option.name, IGNORED_OPTIONS))
+            .map(|option| option.name)
+            .collect();
         if !ignored.is_empty() {
             warnings.push(format!(
                 "these options of '{}' have no effect: {}",
@@ -127,7 +148,7 @@ impl Table {
             "jdbc" => Connector::Postgres(postgres::Postgres::of_jdbc(&options)?),
             "postgres-cdc" => Connector::Postgres(postgres::Postgres::of_log(&options)?),
             name => {
-                options.allow_only(&[COMMON_OPTIONS, "print-identifier"])?;
+                options.allow_only(&[COMMON_OPTIONS, &["print-identifier"]])?;
                 let prefix = options
                     .text("print-identifier")
                     .map_or(String::new(), |identifier| identifier + "> ");
@@ -136,10 +157,13 @@ impl Table {
         };
 
         table.check_metadata()?;
+        if let Connector::Kafka(kafka) = &table.connector {
+            warnings.extend(kafka.cut_times(&table));
+        }
         Ok(table)
     }
 
-    fn with_columns(definition: &TableDefinition) -> Planned<Self> {
+    fn with_columns(definition: &TableDefinition) -> PlanResult<Self> {
         let mut columns = Vec::new();
         let mut metadata = Vec::new();
 
@@ -153,6 +177,9 @@ impl Table {
                     );
                 }
                 ColumnSource::Metadata { data_type, key, is_virtual } => {
+                    // The times of records have milliseconds.
+                    let is_time = matches!(data_type, DataType::Timestamp(..));
+                    let data_type = if is_time { &types::TIMESTAMP } else { data_type };
                     metadata.push(MetadataColumn {
                         column: columns.len(),
                         content: Metadata::named(key, data_type)?,
@@ -165,14 +192,15 @@ impl Table {
 
         let mut table =
             Table { metadata, ..Table::of(&definition.name, columns.into(), Connector::BlackHole) };
-        table.key = definition.key.iter().map(|name| table.column(name)).collect::<Planned<_>>()?;
+        table.key =
+            definition.key.iter().map(|name| table.column(name)).collect::<PlanResult<_>>()?;
         if table.physical().is_empty() {
             refuse!("a table needs a column that is neither computed nor METADATA");
         }
         Ok(table)
     }
 
-    fn check_metadata(&self) -> Planned {
+    fn check_metadata(&self) -> PlanResult {
         for MetadataColumn { column, content, .. } in &self.metadata {
             let is_known = match &self.connector {
                 Connector::Kafka(kafka) if !kafka.value.kind.is_debezium() => true,
@@ -186,7 +214,7 @@ impl Table {
         Ok(())
     }
 
-    pub fn column(&self, name: &str) -> Planned<usize> {
+    pub fn column(&self, name: &str) -> PlanResult<usize> {
         let found = self.columns.find(name).map(|(index, _)| index);
         found.ok_or_else(|| {
             Problem::unknown("column", name, self.columns.iter().map(|column| column.name()))
@@ -219,11 +247,31 @@ impl Table {
         }
     }
 
+    pub fn is_of_program(&self) -> bool {
+        matches!(self.connector, Connector::Program { .. })
+    }
+
+    /// Returns the warnings for a query that reads these columns.
+    pub fn doubts_about(&self, columns: &[usize]) -> Vec<String> {
+        let concerns =
+            |column: &Option<usize>| column.is_none_or(|column| columns.contains(&column));
+        self.doubts
+            .iter()
+            .filter(|(column, _)| concerns(column))
+            .map(|(_, doubt)| doubt.clone())
+            .collect()
+    }
+
+    /// Returns the names of the columns in its primary key.
+    fn key_names(&self) -> Vec<String> {
+        self.key.iter().map(|column| self.columns[*column].name().clone()).collect()
+    }
+
     pub fn allows_lookups(&self) -> bool {
         matches!(self.connector, Connector::Files(_) | Connector::Postgres(_)) && self.is_bounded()
     }
 
-    pub fn check_readable(&self) -> Planned {
+    pub fn check_readable(&self) -> PlanResult {
         let name = &self.name;
         match &self.connector {
             Connector::Print { .. } | Connector::BlackHole => {
@@ -239,7 +287,7 @@ impl Table {
         }
     }
 
-    pub fn accepts(&self) -> Planned<Accepts> {
+    pub fn accepts(&self) -> PlanResult<Accepts> {
         if let Some(metadata) = self
             .metadata
             .iter()
@@ -256,6 +304,11 @@ impl Table {
         Ok(match &self.connector {
             Connector::Files(files) => of_format(files.format.kind),
             Connector::Kafka(kafka) if kafka.is_upsert => Accepts::Upserts,
+            Connector::Kafka(kafka)
+                if kafka.value.kind == Kind::DebeziumJson && !self.key.is_empty() =>
+            {
+                Accepts::KeyedChanges
+            }
             Connector::Kafka(kafka) if kafka.value.kind != Kind::DebeziumAvro => {
                 of_format(kafka.value.kind)
             }
@@ -281,7 +334,7 @@ impl Table {
 }
 
 impl Metadata {
-    fn named(key: &str, data_type: &DataType) -> Planned<Self> {
+    fn named(key: &str, data_type: &DataType) -> PlanResult<Self> {
         let (content, expected) = match key {
             "timestamp" | "op_ts" | "value.source.timestamp" => (Metadata::Time, types::TIMESTAMP),
             "topic" => (Metadata::Topic, DataType::Utf8),

@@ -4,7 +4,7 @@ use super::{Formula, Output, Path};
 use crate::functions::markers::END_OF_KEYS;
 use crate::functions::typed::Typed;
 use crate::functions::{Functions, operators};
-use crate::problem::{Planned, Position, refuse};
+use crate::problem::{PlanResult, Position, refuse};
 use crate::row::types;
 use arrow::datatypes::{DataType, Field, Schema};
 use datafusion_common::{Column, ScalarValue};
@@ -27,13 +27,13 @@ impl<'a> Compiler<'a> {
         Compiler { functions, find_column, inputs: Vec::new(), fields: Vec::new() }
     }
 
-    pub fn filter(mut self, expr: &Expr, text: String) -> Planned<Formula> {
+    pub fn filter(mut self, expr: &Expr, text: String) -> PlanResult<Formula> {
         let condition = operators::condition(self.compile(expr)?)
             .map_err(|problem| problem.at(position_of(expr)))?;
         Ok(self.into_formula(condition, text))
     }
 
-    pub fn output(mut self, expr: &Expr, text: String) -> Planned<Output> {
+    pub fn output(mut self, expr: &Expr, text: String) -> PlanResult<Output> {
         if let Some((path, _)) = self.path(expr) {
             return Ok(Output::Copy(path));
         }
@@ -56,7 +56,7 @@ impl<'a> Compiler<'a> {
         }
     }
 
-    pub fn compile(&mut self, expr: &Expr) -> Planned<Typed> {
+    pub fn compile(&mut self, expr: &Expr) -> PlanResult<Typed> {
         let Some((path, data_type)) = self.path(expr) else {
             return self.operation(expr).map_err(|problem| problem.at(position_of(expr)));
         };
@@ -89,11 +89,11 @@ impl<'a> Compiler<'a> {
         }
     }
 
-    fn all<'e>(&mut self, exprs: impl IntoIterator<Item = &'e Expr>) -> Planned<Vec<Typed>> {
+    fn all<'e>(&mut self, exprs: impl IntoIterator<Item = &'e Expr>) -> PlanResult<Vec<Typed>> {
         exprs.into_iter().map(|expr| self.compile(expr)).collect()
     }
 
-    fn operation(&mut self, expr: &Expr) -> Planned<Typed> {
+    fn operation(&mut self, expr: &Expr) -> PlanResult<Typed> {
         use operators::{binary, is, is_in, is_null, negate, not};
 
         match expr {
@@ -142,7 +142,7 @@ impl<'a> Compiler<'a> {
         }
     }
 
-    fn between(&mut self, range: &Between) -> Planned<Typed> {
+    fn between(&mut self, range: &Between) -> PlanResult<Typed> {
         let value = self.compile(&range.expr)?;
         let is_above = operators::binary(value.clone(), Operator::GtEq, self.compile(&range.low)?)?;
         let is_below = operators::binary(value, Operator::LtEq, self.compile(&range.high)?)?;
@@ -151,7 +151,7 @@ impl<'a> Compiler<'a> {
         if range.negated { operators::not(is_within) } else { Ok(is_within) }
     }
 
-    fn case(&mut self, case: &Case) -> Planned<Typed> {
+    fn case(&mut self, case: &Case) -> PlanResult<Typed> {
         let mut conditions =
             self.all(case.when_then_expr.iter().map(|(condition, _)| &**condition))?;
         if let Some(subject) = &case.expr {
@@ -159,7 +159,7 @@ impl<'a> Compiler<'a> {
             conditions = conditions
                 .into_iter()
                 .map(|value| operators::binary(subject.clone(), Operator::Eq, value))
-                .collect::<Planned<_>>()?;
+                .collect::<PlanResult<_>>()?;
         }
 
         let null = Expr::Literal(ScalarValue::Null, None);

@@ -49,6 +49,7 @@ fn stand_in(literal: Option<&ScalarValue>, data_type: &DataType) -> Typed {
     )
 }
 
+/// A function of single values.
 struct Scalar {
     name: String,
     bind: Binder,
@@ -119,6 +120,7 @@ impl AggregateUDFImpl for Aggregate {
     }
 }
 
+/// `ROW_NUMBER`.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Rank;
 
@@ -143,6 +145,7 @@ impl WindowUDFImpl for Rank {
     }
 }
 
+/// Plans the fields of a `ROW`, and checks operands.
 #[derive(Debug)]
 struct Planner {
     field: Arc<ScalarUDF>,

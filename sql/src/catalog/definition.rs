@@ -3,8 +3,8 @@
 use super::{Catalog, CatalogTable};
 use crate::calc::compile::Compiler;
 use crate::parse::{ColumnSource, TableDefinition};
-use crate::problem::{Planned, Problem, refuse};
-use crate::row::types::{self, TIMESTAMP};
+use crate::problem::{PlanResult, Problem, refuse};
+use crate::row::types;
 use crate::steps::with_offset;
 use crate::tables::Table;
 use arrow::datatypes::{DataType, Fields, Schema};
@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 impl Catalog {
     /// Adds `table`, which has the stored columns of the definition.
-    pub fn define(&mut self, mut table: Table, definition: TableDefinition) -> Planned {
+    pub fn define(&mut self, mut table: Table, definition: TableDefinition) -> PlanResult {
         let mut fields = Vec::new();
         let mut values = Vec::new();
         for (name, source) in definition.columns {
@@ -48,13 +48,13 @@ impl Catalog {
         })
     }
 
-    fn expression(&mut self, mut text: ast::Expr, columns: &Fields) -> Planned<Expr> {
+    fn expression(&mut self, mut text: ast::Expr, columns: &Fields) -> PlanResult<Expr> {
         self.rewrite.apply(&mut text, None)?;
         let schema = DFSchema::try_from(Schema::new(columns.clone()))?;
         Ok(SqlToRel::new(self).sql_to_expr(text, &schema, &mut PlannerContext::new())?)
     }
 
-    fn type_of(&self, value: &Expr, columns: &Fields) -> Planned<DataType> {
+    fn type_of(&self, value: &Expr, columns: &Fields) -> PlanResult<DataType> {
         let find = |column: &Column| {
             let (index, field) = columns.find(&column.name).expect("the planner has found it");
             (index, field.data_type().clone())
@@ -63,9 +63,9 @@ impl Catalog {
     }
 }
 
-pub fn time_column(columns: &Fields, name: &str) -> Planned<usize> {
+pub fn time_column(columns: &Fields, name: &str) -> PlanResult<usize> {
     match columns.find(name) {
-        Some((index, field)) if *field.data_type() == TIMESTAMP => Ok(index),
+        Some((index, field)) if matches!(field.data_type(), DataType::Timestamp(..)) => Ok(index),
         Some((_, field)) => refuse!(
             near: "WATERMARK",
             "the event time '{name}' is {}; declare it as TIMESTAMP(3), or compute one with TO_TIMESTAMP_LTZ",

@@ -1,10 +1,11 @@
 //! The names and result types of aggregates. `operators::accumulator` computes them.
 
-use crate::problem::{Planned, refuse};
+use crate::problem::{PlanResult, refuse};
 use crate::row::decimal::{MAX_DIGITS, MIN_SCALE};
 use crate::row::types;
 use arrow::datatypes::DataType;
 
+/// A function of all rows in a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Aggregate {
     Count,
@@ -47,7 +48,7 @@ impl Aggregate {
         matches!(self, Aggregate::First | Aggregate::Last | Aggregate::List)
     }
 
-    pub fn result_type(self, arguments: &[DataType]) -> Planned<DataType> {
+    pub fn result_type(self, arguments: &[DataType]) -> PlanResult<DataType> {
         use Aggregate::*;
         use DataType::{Decimal128, Float64, Int64, Null, Utf8};
 
@@ -69,7 +70,7 @@ impl Aggregate {
                     List => "a text and a separator",
                     _ => "one value",
                 };
-                let found = Vec::from_iter(arguments.iter().map(types::name)).join(", ");
+                let found = arguments.iter().map(types::name).collect::<Vec<_>>().join(", ");
                 let name = self.name().to_uppercase();
                 refuse!(near: &name, "{name} takes {expected}, not ({found}); change the arguments, or convert one with CAST")
             }

@@ -3,7 +3,7 @@
 use super::Functions;
 use super::operators::{binary, case, is_null, not, unify};
 use super::typed::Typed;
-use crate::problem::Planned;
+use crate::problem::PlanResult;
 use crate::row::Value;
 use datafusion_common::ScalarValue;
 use datafusion_expr::Operator;
@@ -24,12 +24,12 @@ pub fn register(functions: &mut Functions) {
 }
 
 /// Builds a `CASE`, which computes a value only for the rows that need it.
-fn coalesce(values: Vec<Typed>) -> Planned<Typed> {
+fn coalesce(values: Vec<Typed>) -> PlanResult<Typed> {
     let conditions = values[..values.len() - 1].iter().map(|value| not(is_null(value.clone())?));
-    case(conditions.collect::<Planned<_>>()?, values)
+    case(conditions.collect::<PlanResult<_>>()?, values)
 }
 
-fn extreme(values: Vec<Typed>, choose: fn(&[Value]) -> Option<&Value>) -> Planned<Typed> {
+fn extreme(values: Vec<Typed>, choose: fn(&[Value]) -> Option<&Value>) -> PlanResult<Typed> {
     let values = unify(values)?;
     let result = values[0].data_type.clone();
     Typed::strict(values, result, move |values| Ok(choose(values).cloned().into()))

@@ -4,9 +4,9 @@ use super::text::check_length;
 use super::typed::{Typed, check_cast};
 use super::{Functions, constant};
 use crate::parse::type_named;
-use crate::problem::Planned;
+use crate::problem::PlanResult;
 use crate::row::cast::cast;
-use crate::row::{Outcome, Value, time};
+use crate::row::{Value, ValueResult, time, types};
 use arrow::datatypes::DataType;
 
 pub fn register(functions: &mut Functions) {
@@ -20,9 +20,12 @@ pub fn register(functions: &mut Functions) {
 
 fn convert(
     mut arguments: Vec<Typed>,
-    cast: fn(Typed, &DataType) -> Planned<Typed>,
-) -> Planned<Typed> {
-    let target = type_named(constant(&arguments.remove(1), "the type")?.text())?;
+    cast: fn(Typed, &DataType) -> PlanResult<Typed>,
+) -> PlanResult<Typed> {
+    let mut target = type_named(constant(&arguments.remove(1), "the type")?.text())?;
+    if let DataType::Timestamp(..) = target {
+        target = types::timestamp(digits_of_timestamp(&arguments));
+    }
     arguments[0] = cast(arguments[0].clone(), &target)?;
 
     if arguments.len() == 1 {
@@ -32,7 +35,19 @@ fn convert(
     }
 }
 
-fn try_cast(value: Typed, target: &DataType) -> Planned<Typed> {
+/// Returns the precision that a cast names. Without one, a literal has the digits that its text has.
+fn digits_of_timestamp(arguments: &[Typed]) -> u64 {
+    match (arguments[0].value(), arguments.get(1).and_then(Typed::value)) {
+        (_, Some(digits)) => digits.int() as u64,
+        (Some(Value::Text(text)), None) => {
+            let fraction = text.split_once('.').map_or("", |(_, fraction)| fraction);
+            fraction.bytes().take_while(u8::is_ascii_digit).count() as u64
+        }
+        _ => 6,
+    }
+}
+
+fn try_cast(value: Typed, target: &DataType) -> PlanResult<Typed> {
     let from = value.data_type.clone();
     let to = target.clone();
     check_cast(&from, &to)?;
@@ -41,19 +56,19 @@ fn try_cast(value: Typed, target: &DataType) -> Planned<Typed> {
     })
 }
 
-fn apply_length(values: &[Value]) -> Outcome {
+fn apply_length(values: &[Value]) -> ValueResult {
     let length = values[1].int().max(0) as usize;
     let is_padded = values.len() > 2;
 
     Ok(match &values[0] {
         Value::Text(text) if is_padded => {
             check_length(length)?;
-            String::from_iter(text.chars().chain(std::iter::repeat(' ')).take(length)).into()
+            text.chars().chain(std::iter::repeat(' ')).take(length).collect::<String>().into()
         }
-        Value::Text(text) => String::from_iter(text.chars().take(length)).into(),
+        Value::Text(text) => text.chars().take(length).collect::<String>().into(),
         Value::Bytes(bytes) => bytes[..length.min(bytes.len())].into(),
-        Value::Time(millis) if length < 3 => {
-            Value::Time(time::floor(*millis, [1000, 100, 10][length]))
+        at @ (Value::Time(_) | Value::Micros(_)) if length < 6 => {
+            Value::time(time::floor(at.micros(), 10_i64.pow(6 - length as u32)))
         }
         other => other.clone(),
     })

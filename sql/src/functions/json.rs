@@ -2,7 +2,7 @@
 
 use super::typed::Typed;
 use super::{Functions, constant};
-use crate::problem::{Planned, refuse};
+use crate::problem::{PlanResult, refuse};
 use crate::row::Value;
 use arrow::datatypes::DataType;
 use serde_json::value::RawValue;
@@ -17,6 +17,7 @@ pub fn register(functions: &mut Functions) {
     });
 }
 
+/// One part of a JSON path.
 enum Step {
     Key(String),
     Index(usize),
@@ -26,7 +27,7 @@ fn at_path(
     arguments: Vec<Typed>,
     result: DataType,
     convert: fn(Option<&str>) -> Value,
-) -> Planned<Typed> {
+) -> PlanResult<Typed> {
     let text = constant(&arguments[1], "a JSON path")?;
     let Some(path) = parse_path(text.text()) else {
         refuse!(near: text.text(), "invalid JSON path '{:.80}': expected keys and indexes, as in '$.items[0].name'", text.text());

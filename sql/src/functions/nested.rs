@@ -3,7 +3,7 @@
 use super::operators::unify;
 use super::typed::Typed;
 use super::{Functions, constant};
-use crate::problem::{Planned, Problem, refuse};
+use crate::problem::{PlanResult, Problem, refuse};
 use crate::row::{Value, types};
 use arrow::datatypes::DataType;
 
@@ -30,7 +30,7 @@ pub fn register(functions: &mut Functions) {
     functions.add("array_contains(array, value)", contains);
 }
 
-fn field(arguments: Vec<Typed>) -> Planned<Typed> {
+fn field(arguments: Vec<Typed>) -> PlanResult<Typed> {
     let name = constant(&arguments[1], "the name of a field")?;
     let name = name.text();
     let DataType::Struct(fields) = &arguments[0].data_type else {
@@ -51,7 +51,7 @@ fn item_type(array: &Typed) -> DataType {
     }
 }
 
-fn item(arguments: Vec<Typed>) -> Planned<Typed> {
+fn item(arguments: Vec<Typed>) -> PlanResult<Typed> {
     let result = item_type(&arguments[0]);
     Typed::strict(arguments, result, |values| {
         let index = usize::try_from(values[1].int().saturating_sub(1)).ok();
@@ -59,7 +59,7 @@ fn item(arguments: Vec<Typed>) -> Planned<Typed> {
     })
 }
 
-fn contains(arguments: Vec<Typed>) -> Planned<Typed> {
+fn contains(arguments: Vec<Typed>) -> PlanResult<Typed> {
     let wanted =
         unify(vec![arguments[1].clone(), Typed::column(0, item_type(&arguments[0]))])?.remove(0);
     let array = arguments[0].clone().cast(&types::array_of(wanted.data_type.clone()))?;

@@ -3,10 +3,10 @@
 use super::operators::binary;
 use super::typed::Typed;
 use super::{Functions, constant, time};
-use crate::problem::{Planned, refuse};
+use crate::problem::{PlanResult, refuse};
 use crate::row::decimal::{self, Digits, MAX_DIGITS};
 use crate::row::text::{self, Style};
-use crate::row::{Outcome, Value, types};
+use crate::row::{Value, ValueResult, types};
 use arrow::datatypes::DataType::{self, Float64};
 use arrow::datatypes::i256;
 use datafusion_expr::Operator;
@@ -60,7 +60,7 @@ fn same_type(
     arguments: Vec<Typed>,
     of_float: fn(f64) -> f64,
     of_exact: fn(i128, i128) -> i128,
-) -> Planned<Typed> {
+) -> PlanResult<Typed> {
     let data_type = arguments[0].data_type.clone();
     let one = 10_i128.pow(Digits::of(&data_type).scale as u32);
 
@@ -70,6 +70,7 @@ fn same_type(
     })
 }
 
+/// The direction in which digits are dropped.
 #[derive(Clone, Copy, PartialEq)]
 enum Rounding {
     Nearest,
@@ -93,7 +94,7 @@ impl Rounding {
     }
 }
 
-fn round_either(arguments: Vec<Typed>, rounding: Rounding) -> Planned<Typed> {
+fn round_either(arguments: Vec<Typed>, rounding: Rounding) -> PlanResult<Typed> {
     match (&arguments[0].data_type, arguments.len()) {
         (DataType::Timestamp(..) | DataType::Date32, 2) => {
             time::round(arguments, rounding == Rounding::Up)
@@ -106,7 +107,7 @@ fn round_either(arguments: Vec<Typed>, rounding: Rounding) -> Planned<Typed> {
     }
 }
 
-fn round(arguments: Vec<Typed>, rounding: Rounding) -> Planned<Typed> {
+fn round(arguments: Vec<Typed>, rounding: Rounding) -> PlanResult<Typed> {
     let places =
         arguments.get(1).map(|places| constant(places, "the number of places")).transpose()?;
     let places =
@@ -135,7 +136,12 @@ fn round(arguments: Vec<Typed>, rounding: Rounding) -> Planned<Typed> {
 }
 
 /// Rounds the number as it is printed, like Flink: 2.675 becomes 2.68, although the float is a little less.
-fn round_float(value: &Value, data_type: &DataType, places: i32, rounding: Rounding) -> Outcome {
+fn round_float(
+    value: &Value,
+    data_type: &DataType,
+    places: i32,
+    rounding: Rounding,
+) -> ValueResult {
     /// More than a float has, so that only `rounding` rounds.
     const GUARD_DIGITS: i32 = 20;
 

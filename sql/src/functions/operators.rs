@@ -1,30 +1,63 @@
 //! Arithmetic, comparisons, logic and `CASE`. Operands are converted by Flink's rules, and an overflow is an error.
 
 use super::typed::Typed;
-use crate::problem::{Planned, Problem, refuse};
+use crate::problem::{PlanResult, Problem, refuse};
 use crate::row::decimal::{self, Digits, MIN_SCALE};
-use crate::row::{Float, Outcome, Value, types};
+use crate::row::{Float, Value, ValueResult, types};
 use arrow::datatypes::{DataType, Schema, i256};
 use datafusion_common::ScalarValue;
 use datafusion_expr::Operator::{self, *};
 use datafusion_physical_expr::expressions::{self as physical, BinaryExpr, CaseExpr};
 use std::sync::Arc;
 
-pub fn binary(left: Typed, operator: Operator, right: Typed) -> Planned<Typed> {
+pub fn binary(left: Typed, operator: Operator, right: Typed) -> PlanResult<Typed> {
     match operator {
         And | Or => native(&[condition(left)?, condition(right)?], operator, DataType::Boolean),
         Plus | Minus | Multiply | Divide | Modulo => arithmetic(left, operator, right),
-        _ => native(&comparable(vec![left, right])?, operator, DataType::Boolean),
+        _ => compare(unify(with_numbers(vec![left, right])?)?, operator),
     }
 }
 
-fn native(operands: &[Typed], operator: Operator, result: DataType) -> Planned<Typed> {
+fn compare(operands: Vec<Typed>, operator: Operator) -> PlanResult<Typed> {
+    // As in Java, NaN is neither less nor greater than anything, and equals nothing.
+    let of_floats: Option<fn(&f64, &f64) -> bool> = match operator {
+        _ if !operands[0].data_type.is_floating() => None,
+        Eq => Some(f64::eq),
+        NotEq => Some(f64::ne),
+        Lt => Some(f64::lt),
+        LtEq => Some(f64::le),
+        Gt => Some(f64::gt),
+        GtEq => Some(f64::ge),
+        _ => None,
+    };
+
+    match of_floats {
+        Some(holds) => Typed::strict(operands, DataType::Boolean, move |values| {
+            Ok(Value::Bool(holds(&values[0].float(), &values[1].float())))
+        }),
+        None => native(&comparable(operands)?, operator, DataType::Boolean),
+    }
+}
+
+/// Reads digits in quotes as a number if they are compared with integers, as the names of folders often are.
+fn with_numbers(values: Vec<Typed>) -> PlanResult<Vec<Typed>> {
+    let has_integer = values.iter().any(|value| value.data_type.is_integer());
+    let convert = |value: Typed| match &value.constant {
+        Some(ScalarValue::Utf8(Some(text))) if has_integer && text.parse::<i64>().is_ok() => {
+            value.cast(&DataType::Int64)
+        }
+        _ => Ok(value),
+    };
+    values.into_iter().map(convert).collect()
+}
+
+fn native(operands: &[Typed], operator: Operator, result: DataType) -> PlanResult<Typed> {
     let operation =
         BinaryExpr::new(operands[0].physical.clone(), operator, operands[1].physical.clone());
     Typed::node(Arc::new(operation.with_fail_on_overflow(true)), operands, result)
 }
 
-pub fn condition(value: Typed) -> Planned<Typed> {
+pub fn condition(value: Typed) -> PlanResult<Typed> {
     match &value.data_type {
         DataType::Boolean | DataType::Null => value.cast(&DataType::Boolean),
         other => {
@@ -34,13 +67,16 @@ pub fn condition(value: Typed) -> Planned<Typed> {
 }
 
 /// Returns the type in which values meet. A literal text takes the type of a time beside it.
-pub fn common_type(values: &[Typed]) -> Planned<DataType> {
+pub fn common_type(values: &[Typed]) -> PlanResult<DataType> {
     let has_time = values.iter().any(|value| value.data_type.is_temporal());
+    let has_timestamp =
+        values.iter().any(|value| matches!(value.data_type, DataType::Timestamp(..)));
     let has_decimal =
         values.iter().any(|value| matches!(value.data_type, DataType::Decimal128(..)));
 
     values.iter().try_fold(DataType::Null, |so_far, value| {
         let next = match value.constant {
+            Some(ScalarValue::Utf8(_)) if has_timestamp => types::TIMESTAMP,
             Some(ScalarValue::Utf8(_)) if has_time => DataType::Null,
             _ if has_decimal => type_beside_decimal(value),
             _ => value.data_type.clone(),
@@ -63,12 +99,12 @@ fn type_beside_decimal(value: &Typed) -> DataType {
     }
 }
 
-pub fn unify(values: Vec<Typed>) -> Planned<Vec<Typed>> {
+pub fn unify(values: Vec<Typed>) -> PlanResult<Vec<Typed>> {
     let common = common_type(&values)?;
     values.into_iter().map(|value| value.cast(&common)).collect()
 }
 
-fn comparable(values: Vec<Typed>) -> Planned<Vec<Typed>> {
+fn comparable(values: Vec<Typed>) -> PlanResult<Vec<Typed>> {
     let prepare = |value: Typed| match value.data_type.clone() {
         DataType::Null => value.cast(&DataType::Boolean),
         // Arrow tells -0 from 0, and one NaN from another.
@@ -80,14 +116,13 @@ fn comparable(values: Vec<Typed>) -> Planned<Vec<Typed>> {
     unify(values)?.into_iter().map(prepare).collect()
 }
 
-fn arithmetic(left: Typed, operator: Operator, right: Typed) -> Planned<Typed> {
+fn arithmetic(left: Typed, operator: Operator, right: Typed) -> PlanResult<Typed> {
     match (&left.data_type, operator, &right.data_type) {
         (DataType::Interval(_), Plus, DataType::Timestamp(..) | DataType::Date32) => {
             return arithmetic(right, Plus, left);
         }
         (DataType::Timestamp(..) | DataType::Date32, Plus | Minus, DataType::Interval(_)) => {
-            let has_hours = !matches!(right.constant, Some(ScalarValue::IntervalMonthDayNano(Some(span))) if span.nanoseconds == 0);
-            let result = if has_hours { types::TIMESTAMP } else { left.data_type.clone() };
+            let result = type_after(&left.data_type, &right);
             return native(&[left.cast(&result)?, right], operator, result);
         }
         (one, _, other)
@@ -114,8 +149,25 @@ fn arithmetic(left: Typed, operator: Operator, right: Typed) -> Planned<Typed> {
     }
 }
 
-fn exact(operands: Vec<Typed>, operator: Operator) -> Planned<Typed> {
-    let [left, right] = [0, 1].map(|side| Digits::of(&type_beside_decimal(&operands[side])));
+/// Returns the type of a time to which an interval is added. It is fine enough for both.
+fn type_after(time: &DataType, interval: &Typed) -> DataType {
+    let needed = match interval.constant {
+        Some(ScalarValue::IntervalMonthDayNano(Some(span))) => match span.nanoseconds {
+            0 => return time.clone(),
+            nanos if nanos % 1_000_000 != 0 => types::FINE_TIMESTAMP,
+            nanos if nanos % 1_000_000_000 == 0 && *time != DataType::Date32 => {
+                return time.clone();
+            }
+            _ => types::TIMESTAMP,
+        },
+        _ => types::TIMESTAMP,
+    };
+    types::common(time, &needed).unwrap_or(needed)
+}
+
+fn exact(operands: Vec<Typed>, operator: Operator) -> PlanResult<Typed> {
+    let left = Digits::of(&type_beside_decimal(&operands[0]));
+    let right = Digits::of(&type_beside_decimal(&operands[1]));
     let scale = left.scale.max(right.scale);
     let digits = match operator {
         Multiply => Digits { whole: left.whole + right.whole + 1, scale: left.scale + right.scale },
@@ -129,7 +181,7 @@ fn exact(operands: Vec<Typed>, operator: Operator) -> Planned<Typed> {
 
     let result = digits.to_type();
     let scales = [left.scale, right.scale, Digits::of(&result).scale];
-    Typed::strict(operands, result.clone(), move |values| -> Outcome {
+    Typed::strict(operands, result.clone(), move |values| -> ValueResult {
         if matches!(operator, Divide | Modulo) && values[1].digits() == 0 {
             return Err("division by zero".to_owned());
         }
@@ -163,7 +215,7 @@ fn compute_exactly(left: i256, operator: Operator, right: i256, scales: [i32; 3]
     }
 }
 
-pub fn negate(value: Typed) -> Planned<Typed> {
+pub fn negate(value: Typed) -> PlanResult<Typed> {
     let data_type = value.data_type.clone();
     if !data_type.is_numeric() && !data_type.is_null() {
         refuse!("expected a number after the minus, found {}", types::name(&data_type));
@@ -175,23 +227,23 @@ pub fn negate(value: Typed) -> Planned<Typed> {
     })
 }
 
-pub fn not(value: Typed) -> Planned<Typed> {
+pub fn not(value: Typed) -> PlanResult<Typed> {
     let value = condition(value)?;
     Typed::node(physical::not(value.physical.clone())?, &[value], DataType::Boolean)
 }
 
-pub fn is_null(value: Typed) -> Planned<Typed> {
+pub fn is_null(value: Typed) -> PlanResult<Typed> {
     Typed::node(physical::is_null(value.physical.clone())?, &[value], DataType::Boolean)
 }
 
 /// Returns `value IS TRUE` or `value IS FALSE`.
-pub fn is(value: Typed, truth: bool) -> Planned<Typed> {
+pub fn is(value: Typed, truth: bool) -> PlanResult<Typed> {
     binary(condition(value)?, IsNotDistinctFrom, Typed::literal(&truth.into()))
 }
 
 /// Looks for the first value among the others. `inputs` has the columns that they read.
-pub fn is_in(values: Vec<Typed>, inputs: &Schema) -> Planned<Typed> {
-    let values = comparable(values)?;
+pub fn is_in(values: Vec<Typed>, inputs: &Schema) -> PlanResult<Typed> {
+    let values = comparable(with_numbers(values)?)?;
     let list = values[1..].iter().map(|item| item.physical.clone()).collect();
     Typed::node(
         physical::in_list(values[0].physical.clone(), list, &false, inputs)?,
@@ -201,8 +253,8 @@ pub fn is_in(values: Vec<Typed>, inputs: &Schema) -> Planned<Typed> {
 }
 
 /// Returns the result of the first condition that holds. There is one more result, for `ELSE`.
-pub fn case(conditions: Vec<Typed>, results: Vec<Typed>) -> Planned<Typed> {
-    let conditions: Vec<_> = conditions.into_iter().map(condition).collect::<Planned<_>>()?;
+pub fn case(conditions: Vec<Typed>, results: Vec<Typed>) -> PlanResult<Typed> {
+    let conditions: Vec<_> = conditions.into_iter().map(condition).collect::<PlanResult<_>>()?;
     let results = unify(results)?;
     let otherwise = results[conditions.len()].clone();
     if conditions.is_empty() || otherwise.data_type.is_null() {

@@ -3,8 +3,8 @@
 use super::text::check_length;
 use super::typed::Typed;
 use super::{Functions, constant};
-use crate::problem::{Planned, Problem};
-use crate::row::{Outcome, Value};
+use crate::problem::{PlanResult, Problem};
+use crate::row::{Value, ValueResult};
 use arrow::datatypes::DataType::{self, Boolean, Utf8};
 use datafusion_physical_expr::expressions::LikeExpr;
 use regex::Regex;
@@ -24,14 +24,14 @@ pub fn register(functions: &mut Functions) {
         .add("regexp_replace(text, text, text)", |arguments| with_regex(arguments, Utf8, replace));
 }
 
-fn like(arguments: Vec<Typed>) -> Planned<Typed> {
+fn like(arguments: Vec<Typed>) -> PlanResult<Typed> {
     let pattern = Typed::strict(arguments[1..].to_vec(), Utf8, with_backslashes)?;
     let like = LikeExpr::new(false, false, arguments[0].physical.clone(), pattern.physical.clone());
     Typed::node(Arc::new(like), &[arguments[0].clone(), pattern], Boolean)
 }
 
 /// Arrow always escapes with a backslash, and SQL only with the character of `ESCAPE`.
-fn with_backslashes(values: &[Value]) -> Outcome {
+fn with_backslashes(values: &[Value]) -> ValueResult {
     let escape = values[1].text().chars().next();
     let mut characters = values[0].text().chars();
     let mut pattern = String::new();
@@ -51,10 +51,10 @@ fn with_backslashes(values: &[Value]) -> Outcome {
 fn with_regex(
     arguments: Vec<Typed>,
     result: DataType,
-    compute: fn(&Regex, &[Value]) -> Outcome,
-) -> Planned<Typed> {
+    compute: fn(&Regex, &[Value]) -> ValueResult,
+) -> PlanResult<Typed> {
     let pattern = constant(&arguments[1], "a regular expression")?;
-    let regex = Regex::new(&with_ascii_classes(pattern.text())).map_err(|error| {
+    let regex = Regex::new(&from_java(pattern.text())).map_err(|error| {
         let error = error.to_string();
         let reason = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
         Problem::new(format_args!("invalid regular expression '{:.80}': {reason}", pattern.text()))
@@ -63,24 +63,50 @@ fn with_regex(
     Typed::strict(arguments, result, move |values| compute(&regex, values))
 }
 
-/// In Java, `\d`, `\s` and `\w` match only ASCII.
-fn with_ascii_classes(pattern: &str) -> String {
-    const CLASSES: [(&str, &str); 6] = [
-        (r"\d", "[0-9]"),
-        (r"\D", "[^0-9]"),
-        (r"\s", "[[:space:]]"),
-        (r"\S", "[[:^space:]]"),
-        (r"\w", "[[:word:]]"),
-        (r"\W", "[[:^word:]]"),
-    ];
+/// Translates the escapes to which Java gives another meaning.
+fn from_java(pattern: &str) -> String {
+    let mut translated = String::new();
+    let mut rest = pattern;
 
-    let translate = |part: &str| {
-        CLASSES.iter().fold(part.to_owned(), |part, (short, class)| part.replace(short, class))
-    };
-    Vec::from_iter(pattern.split(r"\\").map(translate)).join(r"\\")
+    while let Some((plain, escaped)) = rest.split_once('\\') {
+        let (meaning, length) = java_escape(escaped);
+        translated.extend([plain, &meaning]);
+        rest = &escaped[length..];
+    }
+    translated + rest
 }
 
-fn extract(regex: &Regex, values: &[Value]) -> Outcome {
+/// Returns the meaning of the text after a backslash, and the number of bytes that belong to it.
+fn java_escape(text: &str) -> (String, usize) {
+    /// In Java, all of these match only ASCII.
+    const POSIX_CLASSES: [&str; 13] = [
+        "Lower", "Upper", "ASCII", "Alpha", "Digit", "Alnum", "Punct", "Graph", "Print", "Blank",
+        "Cntrl", "XDigit", "Space",
+    ];
+
+    let Some(letter) = text.chars().next() else { return ("\\".to_owned(), 0) };
+    let not = if letter.is_ascii_uppercase() { "^" } else { "" };
+    let class = |name: &str| format!("[[:{not}{}:]]", name.to_lowercase());
+    let braced = text.get(1..).and_then(|rest| rest.strip_prefix('{')?.split_once('}'));
+
+    match (letter, braced) {
+        ('d' | 'D', _) => (class("digit"), 1),
+        ('s' | 'S', _) => (class("space"), 1),
+        ('w' | 'W', _) => (class("word"), 1),
+        ('h' | 'H', _) => (format!(r"[{not}\t\p{{Zs}}]"), 1),
+        ('<' | '>', _) => (letter.to_string(), 1),
+        ('p' | 'P', Some((name, _))) if POSIX_CLASSES.contains(&name) => {
+            (class(name), "p{}".len() + name.len())
+        }
+        ('Q', _) => match text[1..].split_once(r"\E") {
+            Some((quoted, _)) => (regex::escape(quoted), r"Q\E".len() + quoted.len()),
+            None => (regex::escape(&text[1..]), text.len()),
+        },
+        _ => (format!("\\{letter}"), letter.len_utf8()),
+    }
+}
+
+fn extract(regex: &Regex, values: &[Value]) -> ValueResult {
     let group = values.get(2).map_or(0, Value::int);
     let found =
         regex.captures(values[0].text()).and_then(|groups| groups.get(group.try_into().ok()?));
@@ -88,7 +114,7 @@ fn extract(regex: &Regex, values: &[Value]) -> Outcome {
 }
 
 /// Replaces all matches. As in Flink, `$1` in the replacement is plain text.
-fn replace(regex: &Regex, values: &[Value]) -> Outcome {
+fn replace(regex: &Regex, values: &[Value]) -> ValueResult {
     let mut result = String::new();
     for (index, part) in regex.split(values[0].text()).enumerate() {
         let replacement = if index == 0 { "" } else { values[2].text() };

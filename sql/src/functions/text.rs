@@ -2,7 +2,7 @@
 
 use super::Functions;
 use super::typed::Typed;
-use crate::row::{Outcome, Value, text, types};
+use crate::row::{Value, ValueResult, text, types};
 use arrow::datatypes::DataType::{Binary, Boolean, Int32, Utf8};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use datafusion_functions::{string, unicode};
@@ -49,11 +49,10 @@ pub fn register(functions: &mut Functions) {
     functions.add_strict("instr(text, text)", Int32, |values| Ok(position(&values[0], &values[1])));
     functions.add_strict("split_index(text, text, integer)", Utf8, split_index);
     functions.add_strict("split(text, text)", types::array_of(Utf8), |values| {
+        let text = values[0].text();
         let separator = values[1].text();
-        let parts = values[0]
-            .text()
-            .split(separator)
-            .filter(|part| !separator.is_empty() || !part.is_empty());
+        let keeps_empty_parts = !text.is_empty() && !separator.is_empty();
+        let parts = text.split(separator).filter(|part| keeps_empty_parts || !part.is_empty());
         Ok(Value::list(parts.map(Value::from)))
     });
 
@@ -73,7 +72,7 @@ pub fn register(functions: &mut Functions) {
 }
 
 /// Refuses a result before its memory is taken.
-pub fn check_length(bytes: usize) -> Outcome<()> {
+pub fn check_length(bytes: usize) -> ValueResult<()> {
     if bytes > MAX_TEXT_BYTES {
         Err("the text would be longer than 16 MB".to_owned())
     } else {
@@ -95,31 +94,33 @@ fn hex(bytes: &[u8]) -> Value {
         .iter()
         .flat_map(|byte| [byte >> 4, byte & 15])
         .filter_map(|digit| char::from_digit(digit.into(), 16));
-    String::from_iter(digits).into()
+    digits.collect::<String>().into()
 }
 
-fn join(separator: &str, values: &[Value]) -> Outcome {
-    let parts = Vec::from_iter(values.iter().filter(|value| !value.is_null()).map(Value::text));
+fn join(separator: &str, values: &[Value]) -> ValueResult {
+    let parts: Vec<_> = values.iter().filter(|value| !value.is_null()).map(Value::text).collect();
     check_length(parts.iter().map(|part| part.len() + separator.len()).sum())?;
     Ok(parts.join(separator).into())
 }
 
-fn repeat(values: &[Value]) -> Outcome {
+fn repeat(values: &[Value]) -> ValueResult {
     let text = values[0].text();
     let times = if text.is_empty() { 0 } else { values[1].int().max(0) as usize };
     check_length(text.len().saturating_mul(times))?;
     Ok(text.repeat(times).into())
 }
 
-fn replace(values: &[Value]) -> Outcome {
-    let [text, old, new] = [0, 1, 2].map(|index| values[index].text());
+fn replace(values: &[Value]) -> ValueResult {
+    let text = values[0].text();
+    let old = values[1].text();
+    let new = values[2].text();
     if new.len() > old.len() {
         check_length(text.len() + text.matches(old).count() * (new.len() - old.len()))?;
     }
     Ok(text.replace(old, new).into())
 }
 
-fn pad(values: &[Value], combine: fn(&str, String) -> String) -> Outcome {
+fn pad(values: &[Value], combine: fn(&str, String) -> String) -> ValueResult {
     let wanted = values[1].int();
     let filler = values[2].text();
     if wanted < 0 || filler.is_empty() {
@@ -133,7 +134,7 @@ fn pad(values: &[Value], combine: fn(&str, String) -> String) -> Outcome {
 }
 
 /// The start 0 counts as 1, and a negative one from the end.
-fn substring(values: &[Value]) -> Outcome {
+fn substring(values: &[Value]) -> ValueResult {
     let text = values[0].text();
     let count = values.get(2).map_or(i64::MAX, Value::int);
     let skipped = match values[1].int() {
@@ -153,8 +154,9 @@ fn position(text: &Value, wanted: &Value) -> Value {
     Value::Int(text.find(wanted.text()).map_or(0, |offset| length(&text[..offset]) + 1))
 }
 
-fn split_index(values: &[Value]) -> Outcome {
-    let [text, separator] = [0, 1].map(|index| values[index].text());
+fn split_index(values: &[Value]) -> ValueResult {
+    let text = values[0].text();
+    let separator = values[1].text();
     Ok(match usize::try_from(values[2].int()) {
         Ok(index) if !text.is_empty() && separator.is_empty() => {
             text.split(char::is_whitespace).nth(index).into()

@@ -2,10 +2,10 @@
 
 use super::typed::Typed;
 use super::{Functions, constant};
-use crate::problem::{Planned, Problem, refuse};
-use crate::row::time::{DAY_MILLIS, checked, floor, to_civil, to_millis};
+use crate::problem::{PlanResult, Problem, refuse};
+use crate::row::time::{DAY_MICROS, SECOND_MICROS, checked, floor, to_civil, to_micros};
 use crate::row::types::TIMESTAMP;
-use crate::row::{Outcome, Value};
+use crate::row::{Value, ValueResult};
 use arrow::datatypes::DataType;
 use jiff::Span;
 use jiff::civil::DateTime;
@@ -30,12 +30,13 @@ const PARTS: [Part; 12] = [
     ("MINUTE", "minute", |time| time.minute().into()),
     ("SECOND", "second", |time| time.second().into()),
     ("ISODOW", "", |time| time.weekday().to_monday_one_offset().into()),
-    ("EPOCH", "", |time| to_millis(time) / 1000),
+    ("EPOCH", "", |time| to_micros(time) / SECOND_MICROS),
 ];
 
+/// A unit of the calendar.
 #[derive(Clone, Copy)]
 enum Unit {
-    Millis(i64),
+    Micros(i64),
     Months(i64),
 }
 
@@ -43,11 +44,11 @@ const UNITS: [(&str, Unit); 8] = [
     ("YEAR", Unit::Months(12)),
     ("QUARTER", Unit::Months(3)),
     ("MONTH", Unit::Months(1)),
-    ("WEEK", Unit::Millis(7 * DAY_MILLIS)),
-    ("DAY", Unit::Millis(DAY_MILLIS)),
-    ("HOUR", Unit::Millis(3_600_000)),
-    ("MINUTE", Unit::Millis(60_000)),
-    ("SECOND", Unit::Millis(1000)),
+    ("WEEK", Unit::Micros(7 * DAY_MICROS)),
+    ("DAY", Unit::Micros(DAY_MICROS)),
+    ("HOUR", Unit::Micros(3600 * SECOND_MICROS)),
+    ("MINUTE", Unit::Micros(60 * SECOND_MICROS)),
+    ("SECOND", Unit::Micros(SECOND_MICROS)),
 ];
 
 pub fn register(functions: &mut Functions) {
@@ -68,62 +69,65 @@ pub fn register(functions: &mut Functions) {
     functions.add("timestampdiff(text, timestamp, timestamp)", |arguments| {
         let unit = Unit::of(&arguments[0])?;
         Typed::strict(arguments, DataType::Int64, move |values| {
-            unit.between(values[1].int(), values[2].int()).map(Value::Int)
+            unit.between(values[1].micros(), values[2].micros()).map(Value::Int)
         })
     });
     functions.add("to_timestamp_ltz(double, integer?)", from_number);
 }
 
-fn extract(name: &str, time: &Typed) -> Planned<Typed> {
+fn extract(name: &str, time: &Typed) -> PlanResult<Typed> {
     let Some((.., part)) = PARTS.into_iter().find(|(known, ..)| known.eq_ignore_ascii_case(name))
     else {
         return Err(Problem::unknown("unit", name, PARTS.map(|(name, ..)| name)));
     };
     Typed::strict(vec![time.clone()], DataType::Int64, move |values| {
-        Ok(Value::Int(part(to_civil(values[0].int())?)))
+        Ok(Value::Int(part(to_civil(values[0].micros())?)))
     })
 }
 
-fn add(arguments: Vec<Typed>) -> Planned<Typed> {
+fn add(arguments: Vec<Typed>) -> PlanResult<Typed> {
     let unit = Unit::of(&arguments[0])?;
     let result = match (&arguments[2].data_type, unit) {
         (DataType::Time32(_), _) => refuse!("TIMESTAMPADD takes a DATE or a TIMESTAMP, not a TIME"),
-        (DataType::Date32, Unit::Months(_) | Unit::Millis(DAY_MILLIS..)) => DataType::Date32,
+        (DataType::Date32, Unit::Months(_) | Unit::Micros(DAY_MICROS..)) => DataType::Date32,
+        (timestamp @ DataType::Timestamp(..), _) => timestamp.clone(),
         _ => TIMESTAMP,
     };
     Typed::strict(arguments, result, move |values| {
-        unit.add(values[2].int(), values[1].int()).map(Value::Time)
+        unit.add(values[2].micros(), values[1].int()).map(Value::time)
     })
 }
 
 /// Returns `FLOOR(time TO unit)` or `CEIL(time TO unit)`.
-pub fn round(arguments: Vec<Typed>, is_upward: bool) -> Planned<Typed> {
+pub fn round(arguments: Vec<Typed>, is_upward: bool) -> PlanResult<Typed> {
     let unit = Unit::of(&arguments[1])?;
     let result = arguments[0].data_type.clone();
-    if is_upward && !matches!(unit, Unit::Millis(..=DAY_MILLIS)) {
+    if is_upward && !matches!(unit, Unit::Micros(..=DAY_MICROS)) {
         refuse!("CEIL takes units up to DAY; use FLOOR, and add an INTERVAL");
     }
 
     Typed::strict(arguments, result, move |values| {
-        let time = values[0].int();
+        let time = values[0].micros();
         let start = unit.floor(time)?;
-        unit.add(start, (is_upward && start < time).into()).map(Value::Time)
+        let rounded = if is_upward && start < time { unit.add(start, 1)? } else { checked(start)? };
+        Ok(Value::time(rounded))
     })
 }
 
-fn from_number(arguments: Vec<Typed>) -> Planned<Typed> {
+fn from_number(arguments: Vec<Typed>) -> PlanResult<Typed> {
     let factor = match arguments.get(1).map(Typed::value) {
         None | Some(Some(Value::Int(3))) => 1.0,
         Some(Some(Value::Int(0))) => 1000.0,
         _ => refuse!("the precision of TO_TIMESTAMP_LTZ is 0 for seconds, or 3 for milliseconds"),
     };
     Typed::strict(arguments, TIMESTAMP, move |values| {
-        Ok(checked((values[0].float() * factor) as i64).ok().map(Value::Time).into())
+        let millis = (values[0].float() * factor) as i64;
+        Ok(checked(millis.saturating_mul(1000)).ok().map(Value::time).into())
     })
 }
 
 impl Unit {
-    fn of(argument: &Typed) -> Planned<Self> {
+    fn of(argument: &Typed) -> PlanResult<Self> {
         let name = constant(argument, "the unit")?;
         let found = UNITS.into_iter().find(|(known, _)| known.eq_ignore_ascii_case(name.text()));
         found
@@ -131,44 +135,45 @@ impl Unit {
             .ok_or_else(|| Problem::unknown("unit", name.text(), UNITS.map(|(name, _)| name)))
     }
 
-    fn add(self, time: i64, count: i64) -> Outcome<i64> {
+    fn add(self, time: i64, count: i64) -> ValueResult<i64> {
         match self {
-            Unit::Millis(millis) => checked(time.saturating_add(count.saturating_mul(millis))),
+            Unit::Micros(micros) => checked(time.saturating_add(count.saturating_mul(micros))),
             Unit::Months(months) => {
                 let start = to_civil(time)?;
                 let sum = Span::new()
                     .try_months(count.saturating_mul(months))
                     .and_then(|span| start.checked_add(span));
-                checked(sum.map_or(i64::MAX, to_millis))
+                checked(sum.map_or(i64::MAX, to_micros))
             }
         }
     }
 
-    fn floor(self, time: i64) -> Outcome<i64> {
+    fn floor(self, time: i64) -> ValueResult<i64> {
         /// Flink's weeks begin on Sundays.
-        const FIRST_SUNDAY: i64 = 3 * DAY_MILLIS;
+        const FIRST_SUNDAY: i64 = 3 * DAY_MICROS;
 
         match self {
-            Unit::Millis(millis) => Ok(floor(time - FIRST_SUNDAY, millis) + FIRST_SUNDAY),
+            Unit::Micros(micros) => Ok(floor(time - FIRST_SUNDAY, micros) + FIRST_SUNDAY),
             Unit::Months(months) => {
                 let time = to_civil(time)?;
                 let month = floor(i64::from(time.month()) - 1, months) + 1;
-                Ok(to_millis(jiff::civil::date(time.year(), month as i8, 1).into()))
+                Ok(to_micros(jiff::civil::date(time.year(), month as i8, 1).into()))
             }
         }
     }
 
     /// Counts the whole units.
-    fn between(self, from: i64, to: i64) -> Outcome<i64> {
+    fn between(self, from: i64, to: i64) -> ValueResult<i64> {
         match self {
-            Unit::Millis(millis) => Ok((to - from) / millis),
+            Unit::Micros(micros) => Ok((to - from) / micros),
             Unit::Months(_) if to < from => Ok(-self.between(to, from)?),
             Unit::Months(months) => {
                 let month_of = |time| {
                     to_civil(time).map(|time| i64::from(time.year()) * 12 + i64::from(time.month()))
                 };
                 let begun = month_of(to)? - month_of(from)?;
-                Ok((begun - i64::from(Unit::Months(1).add(from, begun)? > to)) / months)
+                let is_last_whole = Unit::Months(1).add(from, begun)? <= to;
+                Ok(if is_last_whole { begun } else { begun - 1 } / months)
             }
         }
     }

@@ -1,8 +1,8 @@
 //! An expression that DataFusion can evaluate, with the type that Flink would give it.
 
-use crate::problem::{Planned, refuse};
+use crate::problem::{PlanResult, refuse};
 use crate::row::arrays::{from_array, to_array};
-use crate::row::{Outcome, Value, cast, types};
+use crate::row::{Value, ValueResult, cast, types};
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{DataType, Schema};
 use datafusion_common::config::ConfigOptions;
@@ -18,6 +18,7 @@ use std::sync::{Arc, LazyLock};
 /// Views, `COALESCE` and `BETWEEN` repeat their parts, so an expression can be far larger than its text.
 pub const MAX_OPERATIONS: usize = 5000;
 
+/// An expression with its type.
 #[derive(Clone)]
 pub struct Typed {
     pub physical: Arc<dyn PhysicalExpr>,
@@ -56,7 +57,7 @@ impl Typed {
         })
     }
 
-    pub fn of_value(value: &Value, data_type: &DataType) -> Planned<Self> {
+    pub fn of_value(value: &Value, data_type: &DataType) -> PlanResult<Self> {
         Ok(Typed::scalar(ScalarValue::try_from_array(&to_array(&[value], data_type), 0)?))
     }
 
@@ -65,7 +66,7 @@ impl Typed {
         physical: Arc<dyn PhysicalExpr>,
         parts: &[Typed],
         data_type: DataType,
-    ) -> Planned<Self> {
+    ) -> PlanResult<Self> {
         let operations = 1 + parts.iter().map(|part| part.operations).sum::<usize>();
         if operations > MAX_OPERATIONS {
             refuse!("the expression needs more than {MAX_OPERATIONS} operations; simplify it");
@@ -82,7 +83,7 @@ impl Typed {
         function: Arc<ScalarUDF>,
         arguments: Vec<Typed>,
         result: DataType,
-    ) -> Planned<Self> {
+    ) -> PlanResult<Self> {
         static OPTIONS: LazyLock<Arc<ConfigOptions>> = LazyLock::new(Arc::default);
 
         let parts = arguments.iter().map(|argument| argument.physical.clone()).collect();
@@ -95,8 +96,8 @@ impl Typed {
     pub fn by_batch(
         arguments: Vec<Typed>,
         result: DataType,
-        compute: impl Fn(&[ColumnarValue], usize) -> Outcome<ArrayRef> + Send + Sync + 'static,
-    ) -> Planned<Self> {
+        compute: impl Fn(&[ColumnarValue], usize) -> ValueResult<ArrayRef> + Send + Sync + 'static,
+    ) -> PlanResult<Self> {
         let kernel = Kernel {
             signature: Signature::variadic_any(Volatility::Volatile),
             result: result.clone(),
@@ -109,8 +110,8 @@ impl Typed {
     pub fn by_row(
         arguments: Vec<Typed>,
         result: DataType,
-        compute: impl Fn(&[Value]) -> Outcome + Send + Sync + 'static,
-    ) -> Planned<Self> {
+        compute: impl Fn(&[Value]) -> ValueResult + Send + Sync + 'static,
+    ) -> PlanResult<Self> {
         let data_type = result.clone();
         Typed::by_batch(arguments, result, move |columns, rows| {
             each_row(columns, rows, &data_type, &compute)
@@ -121,8 +122,8 @@ impl Typed {
     pub fn strict(
         arguments: Vec<Typed>,
         result: DataType,
-        compute: impl Fn(&[Value]) -> Outcome + Send + Sync + 'static,
-    ) -> Planned<Self> {
+        compute: impl Fn(&[Value]) -> ValueResult + Send + Sync + 'static,
+    ) -> PlanResult<Self> {
         Typed::by_row(arguments, result, move |values| {
             if values.iter().any(Value::is_null) { Ok(Value::Null) } else { compute(values) }
         })
@@ -137,7 +138,7 @@ impl Typed {
         from_array(&constant.to_array().ok()?).pop()
     }
 
-    pub fn cast(self, to: &DataType) -> Planned<Self> {
+    pub fn cast(self, to: &DataType) -> PlanResult<Self> {
         let from = self.data_type.clone();
         if from == *to {
             return Ok(self);
@@ -164,7 +165,7 @@ impl Typed {
     }
 }
 
-pub fn check_cast(from: &DataType, to: &DataType) -> Planned {
+pub fn check_cast(from: &DataType, to: &DataType) -> PlanResult {
     if cast::is_possible(from, to) {
         return Ok(());
     }
@@ -187,7 +188,7 @@ fn evaluate_once(constant: &dyn PhysicalExpr) -> Result<ScalarValue, DataFusionE
     ScalarValue::try_from_array(&constant.evaluate(&batch)?.into_array(1)?, 0)
 }
 
-pub fn to_arrays(columns: &[ColumnarValue], rows: usize) -> Outcome<Vec<ArrayRef>> {
+pub fn to_arrays(columns: &[ColumnarValue], rows: usize) -> ValueResult<Vec<ArrayRef>> {
     columns
         .iter()
         .map(|column| column.to_array(rows).map_err(|error| error.message().into_owned()))
@@ -198,11 +199,11 @@ fn each_row(
     columns: &[ColumnarValue],
     rows: usize,
     result: &DataType,
-    compute: &dyn Fn(&[Value]) -> Outcome,
-) -> Outcome<ArrayRef> {
+    compute: &dyn Fn(&[Value]) -> ValueResult,
+) -> ValueResult<ArrayRef> {
     // A constant has a single value, which stays in `arguments`.
-    let mut columns =
-        Vec::from_iter(to_arrays(columns, 1)?.iter().map(|array| from_array(array).into_iter()));
+    let mut columns: Vec<_> =
+        to_arrays(columns, 1)?.iter().map(|array| from_array(array).into_iter()).collect();
     let mut arguments = vec![Value::Null; columns.len()];
     let mut results = Vec::with_capacity(rows);
 
@@ -214,10 +215,10 @@ fn each_row(
         }
         results.push(compute(&arguments)?);
     }
-    Ok(to_array(&Vec::from_iter(&results), result))
+    Ok(to_array(&results.iter().collect::<Vec<_>>(), result))
 }
 
-type Compute = dyn Fn(&[ColumnarValue], usize) -> Outcome<ArrayRef> + Send + Sync;
+type Compute = dyn Fn(&[ColumnarValue], usize) -> ValueResult<ArrayRef> + Send + Sync;
 
 /// One call of a function of ours. It equals only itself.
 struct Kernel {

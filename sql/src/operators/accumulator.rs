@@ -1,5 +1,6 @@
 //! Computes one aggregate. Checkpoints contain its accumulator: add variants only at the end.
 
+use super::exact_floats::ExactFloats;
 use crate::functions::aggregates::Aggregate;
 use crate::row::decimal::{self, Digits};
 use crate::row::{Value, cast};
@@ -8,9 +9,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
+/// What one aggregate knows of the rows of one group.
 #[derive(Clone, Serialize, Deserialize)]
 pub enum Accumulator {
-    /// The query didn't have this aggregate for some of the rows. It stays so, and its result is `NULL`.
+    /// The query didn't have this aggregate, or its argument, for some of the rows. It stays so, and its result is unknown.
     Absent,
     Count(i64),
     /// The sum has 128 bits, so that an overflow of its type doesn't depend on the order of rows.
@@ -32,8 +34,11 @@ pub enum Accumulator {
     Sorted(BTreeMap<Value, i64>),
     /// Such counts, and the aggregate of the values.
     Distinct(Box<(BTreeMap<Value, i64>, Accumulator)>),
+    /// Floats of rows that may be taken back.
+    ExactFloats(Box<ExactFloats>),
 }
 
+/// One aggregate of a query.
 #[derive(Clone)]
 pub struct Call {
     pub function: Aggregate,
@@ -58,6 +63,9 @@ impl Call {
                 Accumulator::Single(Value::Null)
             }
             Aggregate::List => Accumulator::Texts(Vec::new()),
+            _ if self.argument_type.is_floating() && self.retracts => {
+                Accumulator::ExactFloats(Box::default())
+            }
             _ if self.argument_type.is_floating() => {
                 Accumulator::Floats { count: 0, sum: 0.0, squares: 0.0 }
             }
@@ -75,6 +83,7 @@ impl Call {
     pub fn add(&self, accumulator: &mut Accumulator, value: &Value, weight: i64) {
         match accumulator {
             _ if value.is_null() => {}
+            _ if value.is_unknown() => *accumulator = Accumulator::Absent,
             Accumulator::Absent | Accumulator::Overflow => {}
             Accumulator::Count(count) => *count += weight,
             Accumulator::Exact { .. } => {
@@ -82,6 +91,9 @@ impl Call {
             }
             Accumulator::Floats { .. } => {
                 add_floats(accumulator, weight, value.float() * weight as f64, 0.0)
+            }
+            Accumulator::ExactFloats(floats) => {
+                floats.add(value.float(), weight, matches!(self.function, Aggregate::Spread { .. }))
             }
             Accumulator::Single(known) => {
                 let replaces = match self.function {
@@ -114,6 +126,13 @@ impl Call {
             (_, Accumulator::Floats { count, sum, squares }) => {
                 add_floats(into, *count, *sum, *squares)
             }
+            (_, Accumulator::ExactFloats(floats)) => {
+                let (count, sum) = floats.count_and_sum();
+                add_floats(into, count, sum, floats.spread());
+                for (number, count) in floats.outliers() {
+                    add_floats(into, count, number * count as f64, 0.0);
+                }
+            }
             (_, Accumulator::Single(value)) => self.add(into, value, 1),
             (_, Accumulator::Texts(texts)) => texts.iter().for_each(|text| self.add(into, text, 1)),
             (_, Accumulator::Sorted(counts)) => {
@@ -129,9 +148,15 @@ impl Call {
     #[inline]
     pub fn result(&self, accumulator: &Accumulator) -> Value {
         match accumulator {
-            Accumulator::Absent
-            | Accumulator::Exact { count: 0, .. }
-            | Accumulator::Floats { count: 0, .. } => Value::Null,
+            Accumulator::Absent => Value::Unknown,
+            Accumulator::Exact { count: 0, .. } | Accumulator::Floats { count: 0, .. } => {
+                Value::Null
+            }
+            Accumulator::ExactFloats(_) => {
+                let mut rounded = Accumulator::Floats { count: 0, sum: 0.0, squares: 0.0 };
+                self.merge(&mut rounded, accumulator);
+                self.result(&rounded)
+            }
             Accumulator::Count(count) => Value::Int(*count),
             Accumulator::Exact { count, sum } => self.exact_result(*count, *sum),
             Accumulator::Overflow => Value::decimal(i128::MAX),
@@ -140,7 +165,9 @@ impl Call {
             }
             Accumulator::Single(value) => value.clone(),
             Accumulator::Texts(texts) => (!texts.is_empty())
-                .then(|| Vec::from_iter(texts.iter().map(Value::text)).join(self.separator.text()))
+                .then(|| {
+                    texts.iter().map(Value::text).collect::<Vec<_>>().join(self.separator.text())
+                })
                 .into(),
             Accumulator::Sorted(counts) if self.function == Aggregate::Min => {
                 counts.keys().next().cloned().into()
@@ -204,7 +231,8 @@ fn add_floats(accumulator: &mut Accumulator, more: i64, added: f64, more_squares
     }
 
     if *count != 0 && more != 0 {
-        let [old, new] = [*count as f64, more as f64];
+        let old = *count as f64;
+        let new = more as f64;
         *squares += (added / new - *sum / old).powi(2) * old * new / (old + new);
     }
     *count += more;
@@ -213,7 +241,7 @@ fn add_floats(accumulator: &mut Accumulator, more: i64, added: f64, more_squares
 }
 
 /// Changes the count of a value. Returns `true` if the value has come or gone.
-fn tally(counts: &mut BTreeMap<Value, i64>, value: &Value, weight: i64) -> bool {
+pub(super) fn tally(counts: &mut BTreeMap<Value, i64>, value: &Value, weight: i64) -> bool {
     match counts.entry(value.clone()) {
         Entry::Vacant(_) if weight < 0 => return false,
         Entry::Vacant(entry) => _ = entry.insert(weight),

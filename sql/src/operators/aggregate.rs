@@ -9,6 +9,7 @@ use tidegate::Result;
 use tidegate::operator::{StateParameters, StateVisitor};
 use tidegate::window::Aggregator;
 
+/// The aggregates of one step, each with the slot of its accumulator.
 #[derive(Clone)]
 pub struct Aggregates {
     pub calls: Vec<Call>,
@@ -36,7 +37,7 @@ impl Aggregates {
 
     fn results(&self, accumulators: &[Accumulator]) -> impl Iterator<Item = Value> {
         self.each().map(|(call, slot)| {
-            accumulators.get(slot).map_or(Value::Null, |accumulator| call.result(accumulator))
+            accumulators.get(slot).map_or(Value::Unknown, |accumulator| call.result(accumulator))
         })
     }
 }
@@ -85,6 +86,7 @@ pub struct Groups {
     pub keys: usize,
 }
 
+/// The state of one key.
 #[derive(Serialize, Deserialize)]
 pub struct Group {
     rows: u64,
@@ -126,6 +128,10 @@ impl Logic for Groups {
         {
             self.aggregates.add_row(&mut group.accumulators, old, -1);
             group.rows -= 1;
+            if group.rows == 0 {
+                // Aggregates that an edit has added are known again once the earlier rows are gone.
+                *group = self.empty();
+            }
         }
         if let Some(new) = &change.after {
             self.aggregates.add_row(&mut group.accumulators, new, 1);

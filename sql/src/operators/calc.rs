@@ -1,16 +1,26 @@
 //! Gathers rows for a [`Program`]. It emits them before each signal and turn, so it has no state and adds no latency.
 
+use super::held::{Held, Patience};
+use super::initial_content::BEGUN;
 use super::rejects::Rejects;
 use crate::calc::{BATCH_ROWS, Failure, Numbered, Program};
-use crate::row::RowChange;
 use crate::row::text::{self, Style};
+use crate::row::{RowChange, Value};
 use arrow::datatypes::Fields;
 use std::sync::Arc;
 use tidegate::operator::{Operator, Progress, Signal, SplitTracker, StateVisitor};
 use tidegate::prelude::*;
+use tidegate_engine::checkpoint::SavedParameters;
 
 /// The lag of a time without a watermark: only the end of the input says that all of its rows have come.
 pub const UNTIL_THE_END: i64 = i64::MAX;
+
+/// The values of the parameter that tells the precision of the times in a step's keys.
+pub const MILLISECONDS: &str = "milliseconds";
+pub const MICROSECONDS: &str = "microseconds";
+
+/// Three seconds without input, or half a minute. Too little patience would fail the job.
+const PATIENCE_WITH_FAILURES: Patience = Patience { when_quiet: 12, at_most: 120 };
 
 /// The column that gives each row its time.
 #[derive(Clone)]
@@ -22,6 +32,33 @@ pub struct EventTime {
     pub name: String,
 }
 
+/// The fate of an update whose two versions come out the same.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub enum Repeats {
+    #[default]
+    Drop,
+    /// An unknown value may have changed.
+    DropIfKnown,
+    /// It renews the time to live of a row, or its old version is only a guess.
+    Keep,
+}
+
+/// The columns that lose their microseconds if the next step has resumed with keys that lack them.
+#[derive(Clone)]
+pub struct FineTimes {
+    /// The uid of that step, and the name of its parameter.
+    pub step: String,
+    pub parameter: String,
+    pub columns: Vec<usize>,
+}
+
+impl FineTimes {
+    pub fn are_cut(&self, saved: &SavedParameters) -> bool {
+        saved.get(&self.parameter).is_none_or(|unit| unit != MICROSECONDS)
+    }
+}
+
+/// The filters and expressions between two steps, and what else the later step needs of its rows.
 #[derive(Clone)]
 pub struct Calc {
     program: Arc<Program>,
@@ -32,15 +69,30 @@ pub struct Calc {
     time: Option<EventTime>,
     /// Columns that must not be `NULL`, with their names.
     pub required: Vec<(usize, String)>,
+    pub repeats: Repeats,
+    pub fine_times: Option<FineTimes>,
+    /// Its rows leave the query, so unknown values become `NULL`.
+    pub is_last: bool,
+    /// It belongs to a source, whose readers need the origins of rows and its [empty change](RowChange::is_empty).
+    pub is_of_source: bool,
+    /// No exchange follows, so later operators can still describe the origin of a row.
+    pub keeps_origins: bool,
+    /// It feeds the left side of a join that [awaits its table](super::initial_content).
+    pub begins_at_once: bool,
+    has_watermark: bool,
     pub rejects: Rejects,
+    /// The rows that have failed and may yet be taken back, by their text; `None` if each failure counts.
+    doubtful: Option<Held<String, Vec<Failure>>>,
     /// The changes whose rows are in `rows`. A row's number is twice its change's index, plus 1 for a new version.
     changes: Vec<(Timestamp, RowChange)>,
     rows: Vec<Numbered>,
     splits: SplitTracker,
     /// The source's split of all gathered rows.
     split: usize,
-    /// No exchange follows, so later operators can still describe the origin of a row.
-    pub keeps_origins: bool,
+}
+
+fn is_old_version(number: usize) -> bool {
+    number.is_multiple_of(2)
 }
 
 impl Calc {
@@ -52,32 +104,80 @@ impl Calc {
             keys,
             time,
             required: Vec::new(),
+            repeats: Repeats::default(),
+            fine_times: None,
+            is_last: false,
+            is_of_source: false,
+            keeps_origins: false,
+            begins_at_once: false,
+            has_watermark: false,
             rejects: Rejects::default(),
+            doubtful: None,
             changes: Vec::new(),
             rows: Vec::new(),
             splits: SplitTracker::default(),
             split: 0,
-            keeps_origins: false,
         }
     }
 
+    /// Lets a row that fails wait, because it may be the result of [half an update](super::held).
+    pub fn doubt_failures(&mut self) {
+        self.doubtful = Some(Held::new(PATIENCE_WITH_FAILURES));
+    }
+
     fn compute(&mut self, out: &mut impl Collector<RowChange>) -> Result {
-        // An old version that fails has been reported when it was new.
-        for failure in
-            self.program.run(&mut self.rows).into_iter().filter(|failure| failure.number % 2 == 1)
-        {
-            let (_, change) = &self.changes[failure.number / 2];
-            self.rejects.add(failure, change.origin.as_ref())?;
+        // A target may have an old version of which nobody knows whether it has passed the filters.
+        let keeps: fn(usize) -> bool = if self.is_last { is_old_version } else { |_| false };
+        for failure in self.program.run_keeping(&mut self.rows, keeps) {
+            self.handle_failure(failure)?;
         }
+
         for (number, row) in self.rows.drain(..) {
             let (_, change) = &mut self.changes[number / 2];
-            *(if number % 2 == 1 { &mut change.after } else { &mut change.before }) = Some(row);
+            if is_old_version(number) {
+                change.before = Some(row);
+            } else {
+                change.after = Some(row);
+            }
         }
 
         let mut changes = std::mem::take(&mut self.changes);
         changes.drain(..).try_for_each(|(at, change)| self.emit(at, change, out))?;
         self.changes = changes;
         Ok(())
+    }
+
+    fn handle_failure(&mut self, failure: Failure) -> Result {
+        let Some(doubtful) = &mut self.doubtful else {
+            // An old version that fails has been reported when it was new.
+            if is_old_version(failure.number) {
+                return Ok(());
+            }
+            let (_, change) = &self.changes[failure.number / 2];
+            return self.rejects.add(failure, change.origin.as_ref());
+        };
+
+        let row = failure.row.clone();
+        let mut same = doubtful.remove(&row).unwrap_or_default();
+        if is_old_version(failure.number) {
+            same.pop();
+        } else {
+            same.push(failure);
+        }
+
+        if !same.is_empty() {
+            doubtful.insert(row, same);
+        }
+        if doubtful.is_full() { self.report_doubtful(Held::take_all) } else { Ok(()) }
+    }
+
+    /// Reports the failures that `take` removes from those that wait.
+    fn report_doubtful(
+        &mut self,
+        take: impl FnOnce(&mut Held<String, Vec<Failure>>) -> Vec<Vec<Failure>>,
+    ) -> Result {
+        let failures = self.doubtful.as_mut().map(take).unwrap_or_default();
+        failures.into_iter().flatten().try_for_each(|failure| self.rejects.add(failure, None))
     }
 
     #[inline]
@@ -88,28 +188,56 @@ impl Calc {
         out: &mut impl Collector<RowChange>,
     ) -> Result {
         if let (Some(time), Some(row)) = (&self.time, &change.after) {
-            if row[time.column].is_null() {
+            if row[time.column].is_missing() {
                 return self.reject(&mut change, format!("the event time {} is NULL", time.name));
             }
             at = Timestamp(row[time.column].int() + time.offset);
         }
-        for (column, name) in &self.required {
-            change.before.take_if(|row| row[*column].is_null());
-            if change.after.as_ref().is_some_and(|row| row[*column].is_null()) {
-                self.reject(&mut change, format!("the column '{name}' can't be NULL"))?;
+        if let Some(FineTimes { columns, .. }) = &self.fine_times {
+            for row in change.rows_mut() {
+                columns.iter().for_each(|column| row[*column].cut_to_millis());
             }
+        }
+        self.check_required(&mut change)?;
+        if self.changes_nothing(&change) {
+            return Ok(());
+        }
+
+        if self.is_last {
+            let values = change.rows_mut().flat_map(|row| row.iter_mut());
+            values.filter(|value| value.is_unknown()).for_each(|value| *value = Value::Null);
         }
         if !self.keeps_origins {
             change.origin = None;
         }
 
-        match (&change.before, &change.after) {
-            (before, after) if before == after => Ok(()),
-            (Some(before), Some(after)) if before[..self.keys] != after[..self.keys] => {
-                out.collect(at, RowChange::new(change.before.take(), None))?;
-                out.collect(at, change)
+        if let (Some(before), Some(after)) = (&change.before, &change.after)
+            && before[..self.keys] != after[..self.keys]
+        {
+            out.collect(at, RowChange::new(change.before.take(), None))?;
+        }
+        out.collect(at, change)
+    }
+
+    /// Removes the versions that lack a required value, and rejects a new one.
+    fn check_required(&self, change: &mut RowChange) -> Result {
+        for (column, name) in &self.required {
+            change.before.take_if(|row| row[*column].is_null());
+            if change.after.as_ref().is_some_and(|row| row[*column].is_missing()) {
+                self.reject(change, format!("the column '{name}' can't be NULL"))?;
             }
-            _ => out.collect(at, change),
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn changes_nothing(&self, change: &RowChange) -> bool {
+        match self.repeats {
+            _ if change.before != change.after => false,
+            _ if change.is_empty() => true,
+            Repeats::Drop => true,
+            Repeats::DropIfKnown => !change.row().iter().any(Value::is_unknown),
+            Repeats::Keep => false,
         }
     }
 
@@ -127,6 +255,11 @@ impl Operator<RowChange> for Calc {
     fn open(&mut self, context: &mut OpenContext<'_>) -> Result {
         self.splits = context.split_tracker();
         self.rejects.open(context);
+
+        self.fine_times.take_if(|times| {
+            let saved = context.restored_parameters_of(&times.step);
+            saved.is_none_or(|saved| !times.are_cut(saved))
+        });
         Ok(())
     }
 
@@ -136,6 +269,10 @@ impl Operator<RowChange> for Calc {
         mut change: RowChange,
         out: &mut C,
     ) -> Result {
+        if self.is_of_source && change.is_empty() {
+            self.emit_gathered(out)?;
+            return out.collect(at, change);
+        }
         if self.is_identity {
             return self.emit(at, change, out);
         }
@@ -155,6 +292,9 @@ impl Operator<RowChange> for Calc {
         if self.changes.is_empty() {
             return Ok(());
         }
+        if let Some(doubtful) = &mut self.doubtful {
+            doubtful.note_input();
+        }
 
         // The source may be at another split by now, whose watermark these rows must not move.
         let present = self.splits.current();
@@ -169,6 +309,7 @@ impl Operator<RowChange> for Calc {
         at: Timestamp,
         out: &mut C,
     ) -> Result<Progress> {
+        self.has_watermark = true;
         let lag = self.time.as_ref().map_or(0, |time| time.lag);
         if lag == 0 || at == Timestamp::MAX {
             return Ok(Progress::Forward);
@@ -179,6 +320,43 @@ impl Operator<RowChange> for Calc {
             if lag == UNTIL_THE_END { Timestamp::MIN } else { Timestamp(at.0.saturating_sub(lag)) };
         out.signal(Signal::Watermark(held_back))?;
         Ok(Progress::Swallow)
+    }
+
+    fn output_watermark(&self, at: Timestamp) -> Timestamp {
+        if self.begins_at_once { at.max(BEGUN) } else { at }
+    }
+
+    fn turn(&mut self, _: Timestamp) -> Option<Signal> {
+        if !self.begins_at_once || self.has_watermark {
+            return None;
+        }
+        self.has_watermark = true;
+        Some(Signal::Watermark(BEGUN))
+    }
+
+    fn uses_monotonic_time(&self) -> bool {
+        true
+    }
+
+    fn next_timer(&self) -> Option<Timestamp> {
+        self.doubtful.as_ref()?.next_tick()
+    }
+
+    fn timer<C: Collector<RowChange>>(&mut self, now: Timestamp, _: &mut C) -> Result {
+        self.report_doubtful(|doubtful| doubtful.tick(now))
+    }
+
+    /// Makes a barrier wait for [`Operator::resume`].
+    fn emitting(&self) -> bool {
+        self.doubtful.as_ref().is_some_and(|doubtful| !doubtful.is_empty())
+    }
+
+    fn resume<C: Collector<RowChange>>(&mut self, _: &mut C) -> Result<Progress> {
+        self.report_doubtful(Held::take_all).map(|()| Progress::Forward)
+    }
+
+    fn finish<C: Collector<RowChange>>(&mut self, _: &mut C) -> Result {
+        self.report_doubtful(Held::take_all)
     }
 
     fn state(&mut self, _: &mut StateVisitor<'_>) -> Result {

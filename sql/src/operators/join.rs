@@ -3,7 +3,7 @@
 //! A pair is emitted when its second row comes. An outer row without a partner is emitted when its time is over. If that never
 //! happens, it is emitted at once, and replaced by its first pair.
 
-use super::pairing::{LEFT, Pairing, RIGHT};
+use super::pairing::{Pairing, Side};
 use super::slots::Slots;
 use super::stateful::{Context, Logic, Timed};
 use crate::calc::Numbered;
@@ -13,14 +13,39 @@ use std::collections::VecDeque;
 use tidegate::operator::{Either, StateVisitor};
 use tidegate::prelude::*;
 
+/// A join that stores the rows of both sides.
 #[derive(Clone)]
 pub struct Join {
     pub pairing: Pairing,
     pub slots: [Slots; 2],
-    /// The least and the most by which the right row may be later than the left one.
-    pub bounds: Option<[i64; 2]>,
+    pub bounds: Option<Bounds>,
+    /// `true` for a side whose rows ignore the time to live.
+    pub never_expires: [bool; 2],
 }
 
+/// The least and the most milliseconds by which the right row of a pair may be later than the left one.
+#[derive(Clone, Copy, PartialEq)]
+pub struct Bounds {
+    pub lower: i64,
+    pub upper: i64,
+}
+
+impl Bounds {
+    /// Returns for how long after its time a row can get partners.
+    pub fn kept_for(self, side: Side) -> i64 {
+        match side {
+            Side::Left => self.upper,
+            Side::Right => self.lower.saturating_neg(),
+        }
+    }
+
+    /// Returns the time of the latest partner that a row can get.
+    fn last_partner(self, side: Side, time: Timestamp) -> Timestamp {
+        Timestamp(time.0.saturating_add(self.kept_for(side)))
+    }
+}
+
+/// A row of one side, with the number of pairs that it is in.
 #[derive(Serialize, Deserialize)]
 pub struct Stored {
     time: Timestamp,
@@ -32,39 +57,35 @@ pub struct Stored {
 type Sides = [VecDeque<Stored>; 2];
 
 impl Join {
-    /// Returns for each side how long after its time a row can get partners.
-    pub fn kept_for([lower, upper]: [i64; 2]) -> [i64; 2] {
-        [upper, lower.saturating_neg()]
-    }
-
-    fn due(&self, side: usize, time: Timestamp, context: &Context) -> Option<Timestamp> {
+    fn due(&self, side: Side, time: Timestamp, context: &Context) -> Option<Timestamp> {
         match self.bounds {
-            Some(bounds) => Some(Timestamp(time.0.saturating_add(Join::kept_for(bounds)[side]))),
+            Some(bounds) => Some(bounds.last_partner(side, time)),
+            None if self.never_expires[side] => None,
             None => context.due(time),
         }
     }
 
     /// Returns the pairs of a row, each with the index of its partner.
-    fn candidates(&self, side: usize, own: &Stored, others: &VecDeque<Stored>) -> Vec<Numbered> {
-        let range = self.bounds.map(Join::kept_for).map_or(0..others.len(), |kept| {
-            let start = others
-                .partition_point(|other| other.time.0.saturating_add(kept[1 - side]) < own.time.0);
-            start
-                ..others
-                    .partition_point(|other| other.time.0 <= own.time.0.saturating_add(kept[side]))
-        });
+    fn candidates(&self, side: Side, own: &Stored, others: &VecDeque<Stored>) -> Vec<Numbered> {
+        let mut range = 0..others.len();
+        if let Some(bounds) = self.bounds {
+            let is_over = |other: &Stored| bounds.last_partner(side.other(), other.time) < own.time;
+            let latest = bounds.last_partner(side, own.time);
+            range = others.partition_point(is_over)
+                ..others.partition_point(|other| other.time <= latest);
+        }
 
         let pair = |other: &Stored| {
             self.pairing.pair(
                 side,
                 self.slots[side].load(&own.row),
-                self.slots[1 - side].load(&other.row),
+                self.slots[side.other()].load(&other.row),
             )
         };
         range.map(|index| (index, pair(&others[index]))).collect()
     }
 
-    fn alone(&self, side: usize, stored: &Stored) -> Option<Row> {
+    fn alone(&self, side: Side, stored: &Stored) -> Option<Row> {
         if stored.partners == 0 {
             self.pairing.alone(side, self.slots[side].load(&stored.row))
         } else {
@@ -75,7 +96,7 @@ impl Join {
     fn insert(
         &self,
         sides: &mut Sides,
-        side: usize,
+        side: Side,
         row: &[Value],
         context: &mut Context,
     ) -> Result {
@@ -84,14 +105,14 @@ impl Join {
             partners: 0,
             row: self.slots[side].store(self.pairing.values(side, row)),
         };
-        let mut pairs = self.candidates(side, &own, &sides[1 - side]);
+        let mut pairs = self.candidates(side, &own, &sides[side.other()]);
         self.pairing.check(&mut pairs, &context.rejects)?;
         own.partners = pairs.len() as u64;
 
         for (index, pair) in pairs {
-            let partner = &mut sides[1 - side][index];
+            let partner = &mut sides[side.other()][index];
             let replaced =
-                if context.emits_at_once() { self.alone(1 - side, partner) } else { None };
+                if context.emits_at_once() { self.alone(side.other(), partner) } else { None };
             partner.partners += 1;
             context.emit(RowChange::new(replaced, Some(pair)));
         }
@@ -103,7 +124,9 @@ impl Join {
 
         let rows = &mut sides[side];
         // Most keys never get a second row, for which an insertion would reserve room.
-        rows.reserve_exact(rows.is_empty().into());
+        if rows.is_empty() {
+            rows.reserve_exact(1);
+        }
         match rows.back() {
             Some(last) if last.time > own.time => {
                 rows.insert(rows.partition_point(|known| known.time <= own.time), own)
@@ -113,20 +136,20 @@ impl Join {
         Ok(())
     }
 
-    fn remove(&self, sides: &mut Sides, side: usize, row: &[Value], context: &mut Context) {
+    fn remove(&self, sides: &mut Sides, side: Side, row: &[Value], context: &mut Context) {
         let rows = sides[side].iter().map(|stored| &stored.row).enumerate().rev();
         let found = self.slots[side].find(rows, self.pairing.values(side, row));
         // It is missing only if it has expired.
         let Some(own) = found.and_then(|index| sides[side].remove(index)) else { return };
 
         // A pair on which the condition fails has been reported when it was new.
-        let mut pairs = self.candidates(side, &own, &sides[1 - side]);
+        let mut pairs = self.candidates(side, &own, &sides[side.other()]);
         self.pairing.condition.run(&mut pairs);
 
         for (index, pair) in pairs {
-            let partner = &mut sides[1 - side][index];
+            let partner = &mut sides[side.other()][index];
             partner.partners = partner.partners.saturating_sub(1);
-            context.emit(RowChange::new(Some(pair), self.alone(1 - side, partner)));
+            context.emit(RowChange::new(Some(pair), self.alone(side.other(), partner)));
         }
         if let Some(alone) = self.alone(side, &own) {
             context.emit(RowChange::delete(alone));
@@ -135,7 +158,7 @@ impl Join {
 
     fn schedule(&self, entry: &mut Timed<Sides>, context: &Context) {
         entry.content.take_if(|sides| sides.iter().all(VecDeque::is_empty));
-        let sides = entry.content.iter().flatten().enumerate();
+        let sides = Side::BOTH.into_iter().zip(entry.content.iter().flatten());
         entry.due =
             sides.filter_map(|(side, rows)| self.due(side, rows.front()?.time, context)).min();
     }
@@ -170,8 +193,8 @@ impl Logic for Join {
         context: &mut Context,
     ) -> Result {
         let (side, change) = match input {
-            Either::First(change) => (LEFT, change),
-            Either::Second(change) => (RIGHT, change),
+            Either::First(change) => (Side::Left, change),
+            Either::Second(change) => (Side::Right, change),
         };
         if !self.pairing.has_key(change.row()) {
             let alone = |row: Option<Row>| {
@@ -198,7 +221,7 @@ impl Logic for Join {
     }
 
     fn fire(&self, _: &Value, entry: &mut Timed<Sides>, context: &mut Context) -> Result {
-        for (side, rows) in entry.content.iter_mut().flatten().enumerate() {
+        for (side, rows) in Side::BOTH.into_iter().zip(entry.content.iter_mut().flatten()) {
             while let Some(over) = rows.pop_front_if(|row| {
                 self.due(side, row.time, context).is_some_and(|due| due <= context.reached)
             }) {
@@ -214,7 +237,7 @@ impl Logic for Join {
     }
 
     fn state(&mut self, state: &mut StateVisitor<'_>) -> Result {
-        self.slots[LEFT].state("left columns", state)?;
-        self.slots[RIGHT].state("right columns", state)
+        self.slots[Side::Left].state("left columns", state)?;
+        self.slots[Side::Right].state("right columns", state)
     }
 }

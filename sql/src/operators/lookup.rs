@@ -2,7 +2,7 @@
 //!
 //! Watermarks and barriers wait for its answer, so the operator has no state.
 
-use super::pairing::{LEFT, Pairing, RIGHT};
+use super::pairing::{Pairing, Side};
 use super::rejects::Rejects;
 use crate::row::{RowChange, Value};
 use crate::tables::lookup::{Index, LookupTable};
@@ -11,6 +11,7 @@ use std::sync::Arc;
 use tidegate::operator::{Operator, Progress, StateVisitor, Waker};
 use tidegate::prelude::*;
 
+/// A join that asks a table for the partners of each row.
 #[derive(Clone)]
 pub struct Lookup {
     pub table: Arc<LookupTable>,
@@ -22,6 +23,7 @@ pub struct Lookup {
     thread: Option<Thread>,
 }
 
+/// The connection to the thread that asks.
 #[derive(Clone)]
 struct Thread {
     questions: Sender<Vec<Value>>,
@@ -44,10 +46,11 @@ impl Lookup {
     fn emit(&mut self, index: &Index, out: &mut impl Collector<RowChange>) -> Result {
         for (at, left) in self.asked.drain(..) {
             let partners = index.get(&left.key(self.pairing.keys)).into_iter().flatten();
-            let partners = partners.map(|right| self.pairing.values(RIGHT, right).iter().cloned());
+            let partners =
+                partners.map(|right| self.pairing.values(Side::Right, right).iter().cloned());
 
             for row in self.pairing.complete(
-                self.pairing.values(LEFT, left.row()),
+                self.pairing.values(Side::Left, left.row()),
                 partners,
                 &self.rejects,
             )? {

@@ -3,12 +3,51 @@
 use super::rejects::Rejects;
 use crate::calc::{Numbered, Program};
 use crate::row::{Row, Value};
+use std::ops::{Index, IndexMut};
 use std::sync::Arc;
 use tidegate::Result;
 
-pub const LEFT: usize = 0;
-pub const RIGHT: usize = 1;
+/// One of the two inputs of a join.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Side {
+    Left,
+    Right,
+}
 
+impl Side {
+    pub const BOTH: [Side; 2] = [Side::Left, Side::Right];
+
+    pub fn other(self) -> Side {
+        match self {
+            Side::Left => Side::Right,
+            Side::Right => Side::Left,
+        }
+    }
+
+    /// Returns the word that checkpoints contain, in the names of columns and parameters.
+    pub fn name(self) -> &'static str {
+        match self {
+            Side::Left => "left",
+            Side::Right => "right",
+        }
+    }
+}
+
+impl<T> Index<Side> for [T; 2] {
+    type Output = T;
+
+    fn index(&self, side: Side) -> &T {
+        &self[side as usize]
+    }
+}
+
+impl<T> IndexMut<Side> for [T; 2] {
+    fn index_mut(&mut self, side: Side) -> &mut T {
+        &mut self[side as usize]
+    }
+}
+
+/// The shape of a join's rows. Those of both inputs start with the key.
 #[derive(Clone)]
 pub struct Pairing {
     pub keys: usize,
@@ -20,28 +59,29 @@ pub struct Pairing {
 
 impl Pairing {
     /// Returns the columns of an input row that belong into results.
-    pub fn values<'a>(&self, side: usize, row: &'a [Value]) -> &'a [Value] {
+    pub fn values<'a>(&self, side: Side, row: &'a [Value]) -> &'a [Value] {
         &row[self.keys..][..self.widths[side]]
     }
 
     /// Returns `true` if a row can have partners: `NULL` equals nothing.
     pub fn has_key(&self, row: &[Value]) -> bool {
-        !row[..self.keys].iter().any(Value::is_null)
+        !row[..self.keys].iter().any(Value::is_missing)
     }
 
     pub fn pair(
         &self,
-        side: usize,
+        side: Side,
         own: impl Iterator<Item = Value>,
         other: impl Iterator<Item = Value>,
     ) -> Row {
-        if side == LEFT { own.chain(other).collect() } else { other.chain(own).collect() }
+        if side == Side::Left { own.chain(other).collect() } else { other.chain(own).collect() }
     }
 
     /// Returns the result of a row without a partner, if it has one.
-    pub fn alone(&self, side: usize, own: impl Iterator<Item = Value>) -> Option<Row> {
-        self.is_outer[side]
-            .then(|| self.pair(side, own, std::iter::repeat_n(Value::Null, self.widths[1 - side])))
+    pub fn alone(&self, side: Side, own: impl Iterator<Item = Value>) -> Option<Row> {
+        self.is_outer[side].then(|| {
+            self.pair(side, own, std::iter::repeat_n(Value::Null, self.widths[side.other()]))
+        })
     }
 
     /// Keeps the pairs that meet the condition.
@@ -59,13 +99,14 @@ impl Pairing {
         partners: impl Iterator<Item = impl Iterator<Item = Value>>,
         rejects: &Rejects,
     ) -> Result<Vec<Row>> {
-        let mut pairs = Vec::from_iter(
-            partners.map(|right| self.pair(LEFT, left.iter().cloned(), right)).enumerate(),
-        );
+        let mut pairs: Vec<_> = partners
+            .map(|right| self.pair(Side::Left, left.iter().cloned(), right))
+            .enumerate()
+            .collect();
         self.check(&mut pairs, rejects)?;
 
         if pairs.is_empty() {
-            return Ok(self.alone(LEFT, left.iter().cloned()).into_iter().collect());
+            return Ok(self.alone(Side::Left, left.iter().cloned()).into_iter().collect());
         }
         Ok(pairs.into_iter().map(|(_, pair)| pair).collect())
     }

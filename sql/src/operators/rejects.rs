@@ -8,6 +8,7 @@ use tidegate::job::SubtaskStats;
 use tidegate::prelude::*;
 use tidegate_connectors::dead_letters::RejectedRow;
 
+/// Fails the job with such a row, or makes it a dead letter.
 #[derive(Clone, Default)]
 pub struct Rejects {
     /// Without it, such a row fails the job.

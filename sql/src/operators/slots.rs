@@ -3,31 +3,23 @@
 //! A column keeps its slot for ever, and a new one gets the next. So what was stored before an edit is just shorter.
 
 use crate::row::{Row, Value};
-use std::sync::{Arc, Once};
 use tidegate::Result;
 use tidegate::operator::StateVisitor;
 
+/// The slots of one step's columns.
 #[derive(Clone)]
 pub struct Slots {
-    step: String,
     /// The names of the query's columns.
     names: Vec<String>,
     /// The column in each slot. One that was removed loses its name, so that its stale values never come back.
     saved: Vec<Option<String>>,
     of_column: Vec<usize>,
-    report: Arc<Once>,
 }
 
 impl Slots {
-    pub fn new(step: &str, names: Vec<String>) -> Self {
+    pub fn new(names: Vec<String>) -> Self {
         let saved = names.iter().cloned().map(Some).collect();
-        Slots {
-            step: step.to_owned(),
-            of_column: (0..names.len()).collect(),
-            names,
-            saved,
-            report: Arc::new(Once::new()),
-        }
+        Slots { of_column: (0..names.len()).collect(), names, saved }
     }
 
     pub fn state(&mut self, name: &str, state: &mut StateVisitor<'_>) -> Result {
@@ -40,25 +32,20 @@ impl Slots {
 
     fn assign(&mut self) {
         let mut unclaimed = self.saved.clone();
-        let mut added = Vec::new();
         self.saved.fill(None);
 
         for (name, slot) in self.names.iter().zip(&mut self.of_column) {
-            let found = unclaimed
-                .iter_mut()
-                .position(|saved| saved.take_if(|saved| saved == name).is_some());
-            *slot = found.unwrap_or_else(|| {
-                added.push(name.as_str());
-                self.saved.push(None);
-                self.saved.len() - 1
-            });
+            match unclaimed.iter().position(|saved| saved.as_ref() == Some(name)) {
+                Some(found) => {
+                    unclaimed[found] = None;
+                    *slot = found;
+                }
+                None => {
+                    *slot = self.saved.len();
+                    self.saved.push(None);
+                }
+            }
             self.saved[*slot] = Some(name.clone());
-        }
-
-        if !added.is_empty() {
-            self.report.call_once(|| {
-                tracing::warn!("'{}' didn't store {}, which is NULL for the windows, groups and rows that it has already", self.step, added.join(", "));
-            });
         }
     }
 
@@ -71,15 +58,16 @@ impl Slots {
     }
 
     pub fn store(&self, values: &[Value]) -> Row {
-        let mut stored = Row::from_iter(self.saved.iter().map(|_| Value::Null));
+        let mut stored: Row = self.saved.iter().map(|_| Value::Null).collect();
         for (slot, value) in self.of_column.iter().zip(values) {
             stored[*slot] = value.clone();
         }
         stored
     }
 
+    /// Returns the value of a column, which is unknown in a row from before the column was added.
     pub fn get<'a>(&self, stored: &'a [Value], column: usize) -> &'a Value {
-        stored.get(self.of_column[column]).unwrap_or(Value::NULL)
+        stored.get(self.of_column[column]).unwrap_or(Value::UNKNOWN)
     }
 
     pub fn load<'a>(&'a self, stored: &'a [Value]) -> impl Iterator<Item = Value> + 'a {
@@ -92,19 +80,17 @@ impl Slots {
         rows: impl Iterator<Item = (usize, &'a Row)>,
         values: &[Value],
     ) -> Option<usize> {
+        let fits = |stored: &Row| {
+            let mut columns = self.of_column.iter().zip(values);
+            columns.all(|(slot, value)| stored.get(*slot).is_none_or(|known| known == value))
+        };
+
         let mut best = None;
-        for (index, stored) in rows {
-            if self
-                .of_column
-                .iter()
-                .zip(values)
-                .all(|(slot, value)| stored.get(*slot).is_none_or(|known| known == value))
-            {
-                if stored.len() == self.count() {
-                    return Some(index);
-                }
-                best = best.max(Some((stored.len(), index)));
+        for (index, stored) in rows.filter(|(_, stored)| fits(stored)) {
+            if stored.len() == self.count() {
+                return Some(index);
             }
+            best = best.max(Some((stored.len(), index)));
         }
         best.map(|(_, index)| index)
     }

@@ -1,5 +1,6 @@
 //! The frame of all steps with keyed state: entries, their timers, late rows, the time to live and back pressure.
 
+use super::initial_content::BEGUN;
 use super::rejects::Rejects;
 use crate::row::{Row, RowChange, Value};
 use serde::{Deserialize, Serialize};
@@ -28,6 +29,18 @@ pub enum Timing {
     InEventTime { time_to_live: Option<i64> },
     /// At the end of the input, as if that were one window.
     AtEnd,
+}
+
+impl Timing {
+    /// Returns `true` if entries are forgotten by the clock.
+    pub fn expires(self) -> bool {
+        matches!(self, Timing::AtOnce { time_to_live: Some(_) })
+    }
+
+    /// Returns the same timing without a time to live by the clock.
+    pub fn without_expiry(self) -> Self {
+        if self.expires() { Timing::AtOnce { time_to_live: None } } else { self }
+    }
 }
 
 impl fmt::Display for Timing {
@@ -65,6 +78,7 @@ pub trait Logic: Clone + Send + 'static {
     fn state(&mut self, state: &mut StateVisitor<'_>) -> Result;
 }
 
+/// The entry of one key, and the time at which its step wants to see it again.
 #[derive(Serialize, Deserialize)]
 pub struct Timed<T> {
     pub due: Option<Timestamp>,
@@ -89,8 +103,11 @@ impl<T: StateValue> Entry for Timed<T> {
     }
 }
 
+/// The times that a [`Logic`] works with, and its output.
 pub struct Context {
     pub timing: Timing,
+    /// The step is a join by the clock, and its table has not been [read](super::initial_content) yet.
+    pub awaits_table: bool,
     /// The time of the present row, by the step's clock.
     pub time: Timestamp,
     /// The time up to which entries are due.
@@ -103,7 +120,7 @@ pub struct Context {
 
 impl Context {
     pub fn emit(&mut self, change: RowChange) {
-        if change.before.is_some() || change.after.is_some() {
+        if !change.is_empty() {
             self.results.push_back((self.stamp, change));
         }
     }
@@ -133,6 +150,7 @@ impl Context {
     }
 }
 
+/// The operator that runs a [`Logic`].
 pub struct Stateful<L: Logic> {
     logic: L,
     parameters: StateParameters,
@@ -160,6 +178,7 @@ impl<L: Logic> Stateful<L> {
             entries: Scheduled::new(()),
             context: Context {
                 timing,
+                awaits_table: false,
                 time: never,
                 reached: never,
                 stamp: never,
@@ -225,12 +244,22 @@ impl<L: Logic> Stateful<L> {
         })
     }
 
-    fn is_behind(&self) -> bool {
-        !self.context.results.is_empty() || !self.waiting.is_empty()
+    /// Emits the rows that have waited for a table, once the watermark says that it has been read.
+    fn end_waiting(&mut self, out: &mut impl Collector<RowChange>) -> Result<Progress> {
+        if !self.context.awaits_table || self.watermark < BEGUN {
+            return Ok(Progress::Forward);
+        }
+
+        self.context.time = self.clock.now();
+        if self.fire_until(BEGUN, out)? == Progress::Suspended || self.is_behind() {
+            return Ok(Progress::Suspended);
+        }
+        self.context.awaits_table = false;
+        Ok(Progress::Forward)
     }
 
-    fn expires(&self) -> bool {
-        matches!(self.context.timing, Timing::AtOnce { time_to_live: Some(_) })
+    fn is_behind(&self) -> bool {
+        !self.context.results.is_empty() || !self.waiting.is_empty()
     }
 }
 
@@ -239,6 +268,7 @@ impl<L: Logic> Clone for Stateful<L> {
         let mut fresh =
             Stateful::new(self.logic.clone(), self.context.timing, self.parameters.clone());
         fresh.context.rejects = self.context.rejects.clone();
+        fresh.context.awaits_table = self.context.awaits_table;
         fresh
     }
 }
@@ -296,7 +326,7 @@ impl<L: Logic> Operator<Keyed<Value, L::Input>> for Stateful<L> {
             out.collect(Timestamp::MIN, RowChange::insert(row))?;
         }
         if self.context.emits_at_once() {
-            return Ok(Progress::Forward);
+            return self.end_waiting(out);
         }
 
         let progress = self.fire_until(self.watermark, out)?;
@@ -327,10 +357,11 @@ impl<L: Logic> Operator<Keyed<Value, L::Input>> for Stateful<L> {
 
     fn next_timer(&self) -> Option<Timestamp> {
         if self.is_behind() {
-            Some(Timestamp::MIN)
-        } else {
-            self.expires().then_some(self.next_sweep)
+            return Some(Timestamp::MIN);
         }
+
+        let sweeps = self.context.timing.expires() && !self.context.awaits_table;
+        sweeps.then_some(self.next_sweep)
     }
 
     fn timer<C: Collector<RowChange>>(&mut self, now: Timestamp, out: &mut C) -> Result {

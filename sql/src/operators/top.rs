@@ -9,6 +9,7 @@ use std::fmt;
 use tidegate::Result;
 use tidegate::operator::StateVisitor;
 
+/// One column of an `ORDER BY`.
 #[derive(Clone)]
 pub struct Order {
     pub column: usize,
@@ -27,6 +28,7 @@ impl fmt::Display for Order {
     }
 }
 
+/// A step that keeps the first rows of each key.
 #[derive(Clone)]
 pub struct Top {
     pub keys: usize,
@@ -38,9 +40,39 @@ pub struct Top {
     pub retracts: bool,
     /// Results end with their rank. Then a new row changes all that come after it.
     pub has_rank: bool,
+    /// Its reader has the same key, and may have a row that this step has forgotten, or never had.
+    pub passes_deletions: bool,
 }
 
 type Rows = VecDeque<Row>;
+
+/// What a change has done to sorted rows. Places count from 0.
+///
+/// If `b` in `[a, b, c]` becomes `z`, it is removed at 1, and `z` is inserted at 2. The rows are `[a, c, z]` then.
+struct Shift {
+    removed: Option<(usize, Row)>,
+    inserted_at: Option<usize>,
+}
+
+impl Shift {
+    fn removed_at(&self) -> Option<usize> {
+        self.removed.as_ref().map(|(place, _)| *place)
+    }
+
+    /// Returns the row that was at a place before the change.
+    fn old_row<'a>(&'a self, rows: &'a Rows, place: usize) -> Option<&'a Row> {
+        let among_others = match &self.removed {
+            Some((removed_at, row)) if place == *removed_at => return Some(row),
+            Some((removed_at, _)) if place > *removed_at => place - 1,
+            _ => place,
+        };
+
+        match self.inserted_at {
+            Some(inserted_at) if among_others >= inserted_at => rows.get(among_others + 1),
+            _ => rows.get(among_others),
+        }
+    }
+}
 
 impl Top {
     fn compare(&self, one: &Row, other: &Row) -> Ordering {
@@ -83,35 +115,65 @@ impl Top {
 
     /// Applies a change to sorted rows, and emits what that does to the first of them.
     fn update(&self, rows: &mut Rows, change: &RowChange, context: &mut Context) {
-        let (removed_at, removed) =
-            change.before.as_ref().and_then(|row| self.remove(rows, row)).unzip();
-        let removed_at = removed_at.unwrap_or(usize::MAX);
-        let inserted_at = change.after.as_ref().map_or(usize::MAX, |row| self.insert(rows, row));
-
-        let old = |index: usize| {
-            let among_rest = index - usize::from(index > removed_at);
-            let row = if index == removed_at {
-                removed.as_ref()
-            } else {
-                rows.get(among_rest + usize::from(among_rest >= inserted_at))
-            };
-            row.map(|row| self.result(row, index))
+        let forgotten = change.before.as_ref().filter(|_| self.passes_deletions && rows.is_empty());
+        let shift = Shift {
+            removed: change.before.as_ref().and_then(|row| self.remove(rows, row)),
+            inserted_at: change.after.as_ref().map(|row| self.insert(rows, row)),
         };
-        let new = |index: usize| rows.get(index).map(|row| self.result(row, index));
 
-        let first = removed_at.min(inserted_at);
-        if first < self.limit {
-            let last = self.limit - 1;
-            if self.has_rank {
-                let moved = first..=removed_at.max(inserted_at).min(last).min(rows.len());
-                moved.for_each(|index| context.emit(RowChange::new(old(index), new(index))));
-            } else {
-                context.emit(RowChange::new(old(removed_at.min(last)), new(inserted_at.min(last))));
+        match forgotten {
+            Some(old) => {
+                let old = self.result(&self.slots.store(&old[self.keys..]), 0);
+                context
+                    .emit(RowChange::new(Some(old), rows.front().map(|new| self.result(new, 0))));
             }
+            None => self.emit_shift(rows, &shift, context),
         }
 
         if !self.retracts {
             rows.truncate(self.limit);
+        }
+    }
+
+    fn emit_shift(&self, rows: &Rows, shift: &Shift, context: &mut Context) {
+        let Some(first) = shift.removed_at().into_iter().chain(shift.inserted_at).min() else {
+            return;
+        };
+        if first >= self.limit {
+            return;
+        }
+
+        let old = |place| shift.old_row(rows, place).map(|row| self.result(row, place));
+        let new = |place| rows.get(place).map(|row| self.result(row, place));
+        let last_shown = self.limit - 1;
+
+        if !self.has_rank {
+            // Beyond the limit, or without one of the halves, it is the last row shown that comes or goes.
+            let shown =
+                |place: Option<usize>| place.map_or(last_shown, |place| place.min(last_shown));
+            let left = old(shown(shift.removed_at()));
+            return context.emit(RowChange::new(left, new(shown(shift.inserted_at))));
+        }
+
+        // An update moves the rows between its two places, and anything else all that follow.
+        let last_moved = match (shift.removed_at(), shift.inserted_at) {
+            (Some(removed_at), Some(inserted_at)) => removed_at.max(inserted_at),
+            _ => rows.len(),
+        };
+        for place in first..=last_moved.min(last_shown) {
+            context.emit(RowChange::new(old(place), new(place)));
+        }
+    }
+
+    /// Keeps the first row by event time until the watermark. An entry without rows says that it has left.
+    fn keep_first(&self, entry: &mut Timed<Rows>, row: &[Value], context: &Context) {
+        let stored = self.slots.store(&row[self.keys..]);
+        let is_first = entry.content.as_ref().is_none_or(|rows| {
+            rows.front().is_some_and(|known| self.compare(&stored, known).is_lt())
+        });
+
+        if is_first && context.time > context.reached {
+            *entry = Timed { due: Some(context.time), content: Some([stored].into()) };
         }
     }
 
@@ -147,17 +209,7 @@ impl Logic for Top {
         context: &mut Context,
     ) -> Result {
         if let Timing::InEventTime { .. } = context.timing {
-            // The first row waits for the watermark. An entry without rows says that it has left.
-            let is_first = entry
-                .content
-                .as_ref()
-                .is_none_or(|rows| !rows.is_empty() && Some(context.time) < entry.due);
-            if is_first && context.time > context.reached {
-                *entry = Timed {
-                    due: Some(context.time),
-                    content: Some([self.slots.store(&change.row()[self.keys..])].into()),
-                };
-            }
+            self.keep_first(entry, change.row(), context);
             return Ok(());
         }
 

@@ -6,6 +6,7 @@ use std::fmt;
 use tidegate::operator::{Operator, StateVisitor};
 use tidegate::prelude::*;
 
+/// The windows of one step.
 #[derive(Clone, Copy, PartialEq)]
 pub struct Window {
     pub shape: Shape,

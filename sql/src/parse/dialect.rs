@@ -2,7 +2,7 @@
 
 use super::nodes::{call, number, text};
 use super::{MAX_PARTS, expect, is_word, position, take, too_deep, types};
-use crate::problem::{Planned, Problem};
+use crate::problem::{PlanResult, Problem};
 use crate::row::types::name;
 use datafusion_sql::sqlparser::ast::{Expr, Value, visit_expressions};
 use datafusion_sql::sqlparser::dialect::Dialect;
@@ -13,6 +13,7 @@ use std::ops::ControlFlow;
 
 type Parsed = Result<Expr, ParserError>;
 
+/// The dialect for one statement.
 #[derive(Debug)]
 pub struct Flink {
     /// The parser tries alternatives at each level, which can take exponential time.
@@ -130,7 +131,7 @@ impl Dialect for Flink {
 }
 
 /// Reads `(value AS type)` as a call with the type's name and its length, so that types have one parser and one meaning.
-fn cast(parser: &mut Parser<'_>, function: &str) -> Planned<Expr> {
+fn cast(parser: &mut Parser<'_>, function: &str) -> PlanResult<Expr> {
     parser.expect_token(&Token::LParen)?;
     let value = parser.parse_expr()?;
     expect(parser, "AS")?;

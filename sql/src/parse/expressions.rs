@@ -4,7 +4,7 @@ use super::nodes::{argument, arguments_of, call, name_of, number, text, values_o
 use super::{position, type_named, windows};
 use crate::functions::aggregates::Aggregate;
 use crate::functions::markers::ROW_NUMBER;
-use crate::problem::{Planned, Problem, refuse};
+use crate::problem::{PlanResult, Problem, refuse};
 use crate::row::types;
 use datafusion_sql::sqlparser::ast::{
     AccessExpr, BinaryOperator, CeilFloorKind, DateTimeField, Expr, Function, FunctionArg,
@@ -13,7 +13,7 @@ use datafusion_sql::sqlparser::ast::{
 };
 
 /// Rewrites a node whose parts have been rewritten. `functions` has the names that a user may call.
-pub fn rewrite(node: &mut Expr, functions: &[String]) -> Planned {
+pub fn rewrite(node: &mut Expr, functions: &[String]) -> PlanResult {
     let rewritten = match node {
         Expr::Function(function) => rewrite_call(function, functions),
         Expr::Interval(interval) => {
@@ -30,7 +30,7 @@ pub fn rewrite(node: &mut Expr, functions: &[String]) -> Planned {
     Ok(())
 }
 
-fn check(node: &Expr) -> Planned {
+fn check(node: &Expr) -> PlanResult {
     use BinaryOperator::*;
 
     match node {
@@ -101,7 +101,7 @@ fn no_zones() -> Problem {
     Problem::new("time zones other than UTC are not supported; add an INTERVAL for a fixed offset")
 }
 
-fn as_call(node: &Expr) -> Planned<Option<Expr>> {
+fn as_call(node: &Expr) -> PlanResult<Option<Expr>> {
     let of =
         |name: &str, arguments: &[&Expr]| call(name, arguments.iter().copied().cloned().collect());
     let not_if = |negated: bool, condition: Expr| {
@@ -168,7 +168,7 @@ fn as_call(node: &Expr) -> Planned<Option<Expr>> {
     }))
 }
 
-fn rounding(name: &str, value: &Expr, unit: &CeilFloorKind) -> Planned<Expr> {
+fn rounding(name: &str, value: &Expr, unit: &CeilFloorKind) -> PlanResult<Expr> {
     match unit {
         CeilFloorKind::DateTimeField(DateTimeField::NoDateTime) => {
             Ok(call(name, vec![value.clone()]))
@@ -182,7 +182,7 @@ fn rounding(name: &str, value: &Expr, unit: &CeilFloorKind) -> Planned<Expr> {
     }
 }
 
-fn access(whole: Expr, part: &AccessExpr) -> Planned<Expr> {
+fn access(whole: Expr, part: &AccessExpr) -> PlanResult<Expr> {
     Ok(match (whole, part) {
         (Expr::Identifier(first), AccessExpr::Dot(Expr::Identifier(name))) => {
             Expr::CompoundIdentifier(vec![first, name.clone()])
@@ -197,7 +197,7 @@ fn access(whole: Expr, part: &AccessExpr) -> Planned<Expr> {
     })
 }
 
-fn rewrite_call(function: &mut Function, known: &[String]) -> Planned<Option<Expr>> {
+fn rewrite_call(function: &mut Function, known: &[String]) -> PlanResult<Option<Expr>> {
     let name = name_of(function);
     let span = function.name.span();
     if position(span).is_none() {
@@ -227,7 +227,7 @@ fn rewrite_call(function: &mut Function, known: &[String]) -> Planned<Option<Exp
     Ok(None)
 }
 
-fn check_call(name: &str, function: &Function, known: &[String]) -> Planned {
+fn check_call(name: &str, function: &Function, known: &[String]) -> PlanResult {
     let shown = name.to_uppercase();
     if function.over.is_some() != (name == ROW_NUMBER) {
         refuse!(

@@ -3,7 +3,7 @@
 use super::nodes::{alias, arguments_of, call, name_of, values_of};
 use super::{MAX_PARTS, expressions, position, too_many_tables, windows};
 use crate::functions::markers::{AS_OF, END_OF_KEYS};
-use crate::problem::{Planned, Problem, refuse};
+use crate::problem::{PlanResult, Problem, refuse};
 use datafusion_sql::sqlparser::ast::{
     BinaryOperator, Distinct, Expr, GroupByExpr, Ident, Join, JoinConstraint, JoinOperator,
     LimitClause, ObjectName, Query, Select, SelectItem, SetExpr, SetOperator, Spanned, TableFactor,
@@ -15,6 +15,7 @@ use std::ops::ControlFlow;
 /// Planning takes quadratic time in the number of columns.
 const MAX_COLUMNS: usize = 2000;
 
+/// Visits the queries of a script.
 #[derive(Default)]
 pub struct Rewrite {
     functions: Vec<String>,
@@ -25,8 +26,10 @@ pub struct Rewrite {
     unnamed_subqueries: usize,
     /// The files that queries name instead of a table.
     pub files: Vec<Ident>,
+    pub warnings: Vec<String>,
 }
 
+/// A query that is being visited.
 #[derive(Default)]
 struct Level {
     size: usize,
@@ -40,7 +43,7 @@ impl Rewrite {
     }
 
     /// Rewrites a query or an expression. Later queries may refer to it as `view`.
-    pub fn apply(&mut self, node: &mut impl VisitMut, view: Option<&str>) -> Planned {
+    pub fn apply(&mut self, node: &mut impl VisitMut, view: Option<&str>) -> PlanResult {
         self.levels = vec![Level { size: 0, names: view.into_iter().map(str::to_owned).collect() }];
         node.visit(self).break_value().map_or(Ok(()), Err)
     }
@@ -49,7 +52,7 @@ impl Rewrite {
         self.levels.last_mut().expect("the outermost level stays")
     }
 
-    fn enter_query(&mut self, query: &mut Query) -> Planned {
+    fn enter_query(&mut self, query: &mut Query) -> PlanResult {
         if query.with.as_ref().is_some_and(|with| with.recursive) {
             refuse!(near: "RECURSIVE", "RECURSIVE is not supported; write one JOIN for each level");
         }
@@ -73,6 +76,10 @@ impl Rewrite {
             refuse!(near: "FETCH", "this form of FETCH is not supported; write LIMIT and a number");
         }
 
+        if !self.level().names.is_empty() {
+            self.check_order(query);
+        }
+
         let named = query.with.iter().flat_map(|with| with.cte_tables.iter().rev());
         self.levels.push(Level {
             size: 1,
@@ -81,7 +88,18 @@ impl Rewrite {
         Ok(())
     }
 
-    fn leave_query(&mut self) -> Planned {
+    /// Warns of an order that a view or subquery loses, as in Flink, while other databases keep it.
+    fn check_order(&mut self, inner: &Query) {
+        let has_limit = inner.limit_clause.is_some() || inner.fetch.is_some();
+        if let Some(order) = inner.order_by.as_ref().filter(|_| !has_limit) {
+            self.warnings.push(format!(
+                "{:.80} has no effect in a view, a subquery or WITH without a LIMIT; put it into the outer query",
+                order.to_string()
+            ));
+        }
+    }
+
+    fn leave_query(&mut self) -> PlanResult {
         let size = self.levels.pop().map_or(0, |level| level.size);
         if size > MAX_PARTS {
             return Err(too_many_tables());
@@ -100,7 +118,7 @@ impl Rewrite {
         Ok(())
     }
 
-    fn relation(&mut self, relation: &mut TableFactor) -> Planned {
+    fn relation(&mut self, relation: &mut TableFactor) -> PlanResult {
         match relation {
             TableFactor::TableFunction { expr: Expr::Function(function), alias } => {
                 *relation = windows::table(&function.name, arguments_of(function), alias.take())?;
@@ -112,8 +130,10 @@ impl Rewrite {
                 refuse!(at: position(name.span()), "FOR SYSTEM_TIME AS OF belongs to the right table of a JOIN or LEFT JOIN with ON")
             }
             TableFactor::Table { name, sample: None, .. } => self.table(name)?,
-            TableFactor::Derived { lateral: false, sample: None, .. }
-            | TableFactor::NestedJoin { .. } => {}
+            TableFactor::Derived { lateral: false, sample: None, subquery, .. } => {
+                self.check_order(subquery)
+            }
+            TableFactor::NestedJoin { .. } => {}
             other => {
                 refuse!(at: position(other.span()), "FROM takes tables, files, subqueries and windows; for UNNEST and the like, use .flat_map(..) in Rust")
             }
@@ -127,7 +147,7 @@ impl Rewrite {
         Ok(())
     }
 
-    fn table(&mut self, name: &ObjectName) -> Planned {
+    fn table(&mut self, name: &ObjectName) -> PlanResult {
         let (Some(table), 1) = (name.0[0].as_ident(), name.0.len()) else {
             refuse!(at: position(name.span()), "unknown table {name}: there are no catalogs, and the name of a file needs quotes, as in FROM '{name}'");
         };
@@ -141,7 +161,7 @@ impl Rewrite {
     }
 }
 
-fn flow(result: Planned) -> ControlFlow<Problem> {
+fn flow(result: PlanResult) -> ControlFlow<Problem> {
     result.map_or_else(ControlFlow::Break, ControlFlow::Continue)
 }
 
@@ -169,7 +189,7 @@ impl VisitorMut for Rewrite {
     }
 }
 
-fn check_body(body: &SetExpr) -> Planned {
+fn check_body(body: &SetExpr) -> PlanResult {
     match body {
         SetExpr::SetOperation { op: SetOperator::Union, left, right, .. } => {
             check_body(left).and_then(|()| check_body(right))
@@ -182,7 +202,7 @@ fn check_body(body: &SetExpr) -> Planned {
     }
 }
 
-fn rewrite_select(select: &mut Select) -> Planned {
+fn rewrite_select(select: &mut Select) -> PlanResult {
     let place = position(select.select_token.0.span);
     if matches!(select.distinct, Some(Distinct::On(_)))
         || select.into.is_some()

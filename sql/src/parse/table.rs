@@ -2,12 +2,13 @@
 
 use super::{column_list, expect, name, position, skip_comment, take, types};
 use crate::options::Setting;
-use crate::problem::{Planned, refuse};
+use crate::problem::{PlanResult, refuse};
 use arrow::datatypes::DataType;
 use datafusion_sql::sqlparser::ast::Expr;
 use datafusion_sql::sqlparser::parser::Parser;
 use datafusion_sql::sqlparser::tokenizer::Token;
 
+/// The content of a `CREATE TABLE`.
 #[derive(Default)]
 pub struct TableDefinition {
     pub name: String,
@@ -18,13 +19,14 @@ pub struct TableDefinition {
     pub options: Vec<Setting>,
 }
 
+/// The origin of a column's values.
 pub enum ColumnSource {
     Stored { data_type: DataType, is_nullable: bool },
     Metadata { data_type: DataType, key: String, is_virtual: bool },
     Computed(Box<Expr>),
 }
 
-pub fn definition(parser: &mut Parser<'_>) -> Planned<TableDefinition> {
+pub fn definition(parser: &mut Parser<'_>) -> PlanResult<TableDefinition> {
     let mut table = TableDefinition { name: name(parser)?.value, ..TableDefinition::default() };
     list(parser, |parser| element(parser, &mut table))?;
 
@@ -40,7 +42,10 @@ pub fn definition(parser: &mut Parser<'_>) -> Planned<TableDefinition> {
     Ok(table)
 }
 
-fn list(parser: &mut Parser<'_>, mut item: impl FnMut(&mut Parser<'_>) -> Planned) -> Planned {
+fn list(
+    parser: &mut Parser<'_>,
+    mut item: impl FnMut(&mut Parser<'_>) -> PlanResult,
+) -> PlanResult {
     parser.expect_token(&Token::LParen)?;
     loop {
         item(parser)?;
@@ -52,14 +57,14 @@ fn list(parser: &mut Parser<'_>, mut item: impl FnMut(&mut Parser<'_>) -> Planne
     }
 }
 
-pub fn setting(parser: &mut Parser<'_>) -> Planned<Setting> {
+pub fn setting(parser: &mut Parser<'_>) -> PlanResult<Setting> {
     let position = position(parser.peek_token().span);
     let name = quoted(parser)?;
     parser.expect_token(&Token::Eq)?;
     Ok(Setting { name, value: quoted(parser)?, position })
 }
 
-fn quoted(parser: &mut Parser<'_>) -> Planned<String> {
+fn quoted(parser: &mut Parser<'_>) -> PlanResult<String> {
     let next = parser.next_token();
     match next.token {
         Token::SingleQuotedString(text) => Ok(text),
@@ -69,7 +74,7 @@ fn quoted(parser: &mut Parser<'_>) -> Planned<String> {
     }
 }
 
-fn element(parser: &mut Parser<'_>, table: &mut TableDefinition) -> Planned {
+fn element(parser: &mut Parser<'_>, table: &mut TableDefinition) -> PlanResult {
     let start = position(parser.peek_token().span);
     if take(parser, "CONSTRAINT") {
         parser.parse_identifier()?;
@@ -99,7 +104,7 @@ fn element(parser: &mut Parser<'_>, table: &mut TableDefinition) -> Planned {
     skip_comment(parser)
 }
 
-fn column_source(parser: &mut Parser<'_>, name: &str) -> Planned<ColumnSource> {
+fn column_source(parser: &mut Parser<'_>, name: &str) -> PlanResult<ColumnSource> {
     if take(parser, "AS") {
         return Ok(ColumnSource::Computed(Box::new(parser.parse_expr()?)));
     }

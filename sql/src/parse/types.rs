@@ -2,14 +2,32 @@
 
 use super::dialect::Flink;
 use super::{MAX_DEPTH, position, take, too_deep};
-use crate::problem::{Planned, Problem, refuse};
-use crate::row::types::{TIME, TIMESTAMP, array_of, column};
+use crate::problem::{PlanResult, Problem, refuse};
+use crate::row::types::{TIME, array_of, column, timestamp};
 use arrow::datatypes::{DataType, Field};
 use datafusion_sql::sqlparser::parser::Parser;
 use datafusion_sql::sqlparser::tokenizer::Token;
 
-const NAMES: &str = "BOOLEAN TINYINT SMALLINT INT BIGINT FLOAT DOUBLE DECIMAL STRING VARCHAR BYTES DATE TIME TIMESTAMP ARRAY ROW";
+const NAMES: [&str; 16] = [
+    "BOOLEAN",
+    "TINYINT",
+    "SMALLINT",
+    "INT",
+    "BIGINT",
+    "FLOAT",
+    "DOUBLE",
+    "DECIMAL",
+    "STRING",
+    "VARCHAR",
+    "BYTES",
+    "DATE",
+    "TIME",
+    "TIMESTAMP",
+    "ARRAY",
+    "ROW",
+];
 
+/// A type as the script has it.
 pub struct DeclaredType {
     pub data_type: DataType,
     /// The characters of a text, or the digits of a time's fraction. Only `CAST` applies it.
@@ -17,11 +35,11 @@ pub struct DeclaredType {
     pub is_padded: bool,
 }
 
-pub fn type_named(name: &str) -> Planned<DataType> {
+pub fn type_named(name: &str) -> PlanResult<DataType> {
     Ok(parse(&mut Parser::new(&Flink::new(0)).try_with_sql(name)?)?.data_type)
 }
 
-pub fn parse(parser: &mut Parser<'_>) -> Planned<DeclaredType> {
+pub fn parse(parser: &mut Parser<'_>) -> PlanResult<DeclaredType> {
     TypeParser { parser, has_closed_outer: false }.declared(0)
 }
 
@@ -29,6 +47,7 @@ pub fn no_maps() -> Problem {
     Problem::new("MAP is not supported; use ROW<..> for fixed keys, or STRING with JSON_VALUE")
 }
 
+/// Reads one type, with those inside it.
 struct TypeParser<'p, 'a> {
     parser: &'p mut Parser<'a>,
     /// `>>` is one token, and ends two types.
@@ -36,7 +55,7 @@ struct TypeParser<'p, 'a> {
 }
 
 impl TypeParser<'_, '_> {
-    fn declared(&mut self, depth: usize) -> Planned<DeclaredType> {
+    fn declared(&mut self, depth: usize) -> PlanResult<DeclaredType> {
         let word = self.parser.parse_identifier()?;
         let name = word.value.to_uppercase();
         let declared = match &*name {
@@ -51,7 +70,7 @@ impl TypeParser<'_, '_> {
         declared.map_err(|problem| problem.at(position(word.span)))
     }
 
-    fn simple(&mut self, name: &str) -> Planned<DeclaredType> {
+    fn simple(&mut self, name: &str) -> PlanResult<DeclaredType> {
         let mut numbers = Vec::new();
         if self.parser.consume_token(&Token::LParen) {
             numbers = self.parser.parse_comma_separated(Parser::parse_literal_uint)?;
@@ -74,9 +93,9 @@ impl TypeParser<'_, '_> {
             "BYTES" | "VARBINARY" | "BINARY" => DataType::Binary,
             "DATE" => DataType::Date32,
             "TIME" => TIME,
-            "TIMESTAMP" | "TIMESTAMP_LTZ" => TIMESTAMP,
+            "TIMESTAMP" | "TIMESTAMP_LTZ" => timestamp(numbers.first().copied().unwrap_or(6)),
             "MAP" | "MULTISET" => return Err(no_maps()),
-            _ => return Err(Problem::unknown("type", name, NAMES.split(' '))),
+            _ => return Err(Problem::unknown("type", name, NAMES)),
         };
 
         let default_length = match name {
@@ -91,7 +110,7 @@ impl TypeParser<'_, '_> {
         })
     }
 
-    fn nested(&mut self, name: &str, depth: usize) -> Planned<DataType> {
+    fn nested(&mut self, name: &str, depth: usize) -> PlanResult<DataType> {
         let has_parentheses = self.parser.consume_token(&Token::LParen);
         if !has_parentheses {
             self.parser.expect_token(&Token::Lt)?;
@@ -115,7 +134,7 @@ impl TypeParser<'_, '_> {
         Ok(data_type)
     }
 
-    fn fields(&mut self, depth: usize) -> Planned<Vec<Field>> {
+    fn fields(&mut self, depth: usize) -> PlanResult<Vec<Field>> {
         let mut fields = Vec::new();
         loop {
             let name = self.parser.parse_identifier()?;
@@ -126,7 +145,7 @@ impl TypeParser<'_, '_> {
         }
     }
 
-    fn part(&mut self, depth: usize) -> Planned<DataType> {
+    fn part(&mut self, depth: usize) -> PlanResult<DataType> {
         let part = self.declared(depth + 1)?;
         if !self.has_closed_outer {
             take(self.parser, "NOT NULL");
@@ -135,7 +154,7 @@ impl TypeParser<'_, '_> {
     }
 }
 
-fn decimal(numbers: &[u64]) -> Planned<DataType> {
+fn decimal(numbers: &[u64]) -> PlanResult<DataType> {
     let precision = numbers.first().copied().unwrap_or(10);
     let scale = numbers.get(1).copied().unwrap_or(0);
     if !(1..=38).contains(&precision) || scale > precision {

@@ -6,7 +6,7 @@ use super::dialect::Flink;
 use super::nodes::{alias, arguments_of, call, name_of, text, values_of};
 use super::position;
 use crate::functions::markers::WINDOW_BOUNDS;
-use crate::problem::{Planned, refuse};
+use crate::problem::{PlanResult, refuse};
 use datafusion_sql::sqlparser::ast::{
     Expr, Function, FunctionArg, Ident, ObjectName, SelectItem, SetExpr, Spanned, TableAlias,
     TableFactor,
@@ -44,7 +44,7 @@ pub fn table(
     name: &ObjectName,
     arguments: &[FunctionArg],
     outer_alias: Option<TableAlias>,
-) -> Planned<TableFactor> {
+) -> PlanResult<TableFactor> {
     let kind = name.to_string().to_lowercase();
     let place = position(name.span());
     if !KINDS.contains(&&*kind) {

@@ -4,9 +4,9 @@ use super::records::RecordType;
 use crate::functions::Functions;
 use crate::functions::aggregates::Aggregate;
 use crate::functions::typed::{Typed, to_arrays};
-use crate::problem::{Planned, refuse};
+use crate::problem::{PlanResult, refuse};
 use crate::row::arrays::{from_array, to_array};
-use crate::row::{Outcome, Row, Value, types};
+use crate::row::{Row, Value, ValueResult, types};
 use arrow::array::ArrayRef;
 use std::sync::Arc;
 use tidegate::prelude::*;
@@ -41,6 +41,7 @@ macro_rules! implement {
 
 implement! { (A a) (A a, B b) (A a, B b, C c) (A a, B b, C c, D d) }
 
+/// A function with the types of its parameters and its result.
 struct Registered<F> {
     function: F,
     parameters: RecordType,
@@ -84,7 +85,7 @@ fn converted(
     function: &str,
     arguments: Vec<Typed>,
     parameters: &RecordType,
-) -> Planned<Vec<Typed>> {
+) -> PlanResult<Vec<Typed>> {
     let arguments = arguments.into_iter().zip(&parameters.columns).map(|(argument, parameter)| {
         if !types::is_assignable(&argument.data_type, parameter.data_type()) {
             refuse!(
@@ -99,12 +100,12 @@ fn converted(
 }
 
 impl<F> Registered<F> {
-    fn compute<A: Record>(&self, arguments: &[ArrayRef], count: usize) -> Outcome<ArrayRef>
+    fn compute<A: Record>(&self, arguments: &[ArrayRef], count: usize) -> ValueResult<ArrayRef>
     where
         F: RustFunction<A>,
     {
-        let mut columns =
-            Vec::from_iter(arguments.iter().map(|array| from_array(array).into_iter()));
+        let mut columns: Vec<_> =
+            arguments.iter().map(|array| from_array(array).into_iter()).collect();
         let rows: Vec<Row> =
             (0..count).map(|_| columns.iter_mut().filter_map(Iterator::next).collect()).collect();
         let is_complete = |row: &[Value]| {
@@ -113,17 +114,17 @@ impl<F> Registered<F> {
                 .all(|(value, field)| field.is_nullable() || !value.is_null())
         };
 
-        let calls = self.parameters.to_records(&Vec::from_iter(
-            rows.iter().map(|row| &**row).filter(|row| is_complete(row)),
-        ))?;
-        let results =
-            Vec::from_iter(calls.into_iter().map(|arguments| (self.function.call(arguments),)));
+        let calls = self.parameters.to_records(
+            &rows.iter().map(|row| &**row).filter(|row| is_complete(row)).collect::<Vec<_>>(),
+        )?;
+        let results: Vec<_> =
+            calls.into_iter().map(|arguments| (self.function.call(arguments),)).collect();
         let results = self.result.to_rows(&results, &[0])?;
 
         let mut results = results.iter().flatten();
         let values = rows
             .iter()
             .map(|row| is_complete(row).then(|| results.next()).flatten().unwrap_or(Value::NULL));
-        Ok(to_array(&Vec::from_iter(values), self.result.columns[0].data_type()))
+        Ok(to_array(&values.collect::<Vec<_>>(), self.result.columns[0].data_type()))
     }
 }

@@ -2,14 +2,17 @@
 
 use crate::calc::BATCH_ROWS;
 use crate::row::arrays::{from_array, to_array};
-use crate::row::{Outcome, Row, Value, types};
+use crate::row::{Row, Value, ValueResult, types};
 use arrow::array::ArrayRef;
 use arrow::compute::{CastOptions, cast_with_options};
 use arrow::datatypes::{Field, Fields};
+use serde::de::value::{self, UnitDeserializer};
+use std::marker::PhantomData;
 use tidegate::operator::{Operator, StateVisitor};
 use tidegate::prelude::*;
 use tidegate::stream::Record;
 
+/// The fields of a struct or tuple, and the columns that hold them.
 #[derive(Clone)]
 pub struct RecordType {
     /// The fields as Rust has them.
@@ -33,37 +36,94 @@ impl RecordType {
     }
 
     /// Returns some of the records' fields as rows.
-    pub fn to_rows<T: Record>(&self, records: &[T], wanted: &[usize]) -> Outcome<Vec<Row>> {
+    pub fn to_rows<T: Record>(&self, records: &[T], wanted: &[usize]) -> ValueResult<Vec<Row>> {
         let arrays =
             serde_arrow::to_arrow(&self.fields, records).map_err(|error| error.to_string())?;
         let columns = wanted.iter().map(|index| {
             Ok(from_array(&convert(&arrays[*index], &self.columns[*index])?).into_iter())
         });
 
-        let mut columns = columns.collect::<Outcome<Vec<_>>>()?;
+        let mut columns = columns.collect::<ValueResult<Vec<_>>>()?;
         Ok(records
             .iter()
             .map(|_| columns.iter_mut().filter_map(Iterator::next).collect())
             .collect())
     }
 
-    pub fn to_records<T: Record>(&self, rows: &[&[Value]]) -> Outcome<Vec<T>> {
+    pub fn to_records<T: Record>(&self, rows: &[&[Value]]) -> ValueResult<Vec<T>> {
         let arrays =
             self.columns.iter().zip(&self.fields).enumerate().map(|(index, (column, field))| {
                 convert(
                     &to_array(
-                        &Vec::from_iter(rows.iter().map(|row| &row[index])),
+                        &rows.iter().map(|row| &row[index]).collect::<Vec<_>>(),
                         column.data_type(),
                     ),
                     field,
                 )
             });
-        serde_arrow::from_arrow(&self.fields, &arrays.collect::<Outcome<Vec<_>>>()?)
+        serde_arrow::from_arrow(&self.fields, &arrays.collect::<ValueResult<Vec<_>>>()?)
             .map_err(|error| error.to_string())
     }
 }
 
-fn convert(array: &ArrayRef, field: &Field) -> Outcome<ArrayRef> {
+/// The type of a program's keys.
+pub struct KeyType<K>(KeyForm, PhantomData<fn() -> K>);
+
+/// The way in which the columns of a key become its value.
+#[derive(Clone)]
+enum KeyForm {
+    Unit,
+    Single(RecordType),
+    Fields(RecordType),
+}
+
+impl<K> Clone for KeyType<K> {
+    fn clone(&self) -> Self {
+        KeyType(self.0.clone(), PhantomData)
+    }
+}
+
+impl<K: Record> KeyType<K> {
+    /// Describes `K` as a key of `count` columns.
+    pub fn of(count: usize) -> Result<Self> {
+        let form = match RecordType::of::<K>() {
+            _ if count == 0 && unit::<K>().is_ok() => KeyForm::Unit,
+            Ok(record) if count > 0 && record.columns.len() == count => KeyForm::Fields(record),
+            Err(_) if count == 1 => KeyForm::Single(RecordType::of::<(K,)>()?),
+            _ => {
+                return Err(Error::user(format_args!(
+                    "could not use {} for a key of {count} columns; take a tuple or struct with a field for each",
+                    std::any::type_name::<K>()
+                )));
+            }
+        };
+        Ok(KeyType(form, PhantomData))
+    }
+
+    pub fn columns(&self) -> Fields {
+        match &self.0 {
+            KeyForm::Unit => Fields::empty(),
+            KeyForm::Single(record) | KeyForm::Fields(record) => record.columns.clone(),
+        }
+    }
+
+    /// Returns the keys with which some rows start.
+    pub fn to_keys(&self, rows: &[&[Value]]) -> ValueResult<Vec<K>> {
+        match &self.0 {
+            KeyForm::Unit => rows.iter().map(|_| unit()).collect(),
+            KeyForm::Single(record) => {
+                Ok(record.to_records::<(K,)>(rows)?.into_iter().map(|(key,)| key).collect())
+            }
+            KeyForm::Fields(record) => record.to_records(rows),
+        }
+    }
+}
+
+fn unit<K: Record>() -> ValueResult<K> {
+    K::deserialize(UnitDeserializer::<value::Error>::new()).map_err(|error| error.to_string())
+}
+
+fn convert(array: &ArrayRef, field: &Field) -> ValueResult<ArrayRef> {
     if !field.is_nullable() && array.null_count() > 0 {
         return Err(format!(
             "the field '{}' would be NULL; make it an Option, or use COALESCE",
@@ -88,7 +148,7 @@ pub struct InBatches<T, F> {
 impl<T, F> InBatches<T, F> {
     pub fn new<U>(convert: F) -> Self
     where
-        F: Fn(Vec<T>) -> Outcome<Vec<U>>,
+        F: Fn(Vec<T>) -> ValueResult<Vec<U>>,
     {
         InBatches { convert, records: Vec::new(), times: Vec::new() }
     }
@@ -100,7 +160,7 @@ impl<T, F: Clone> Clone for InBatches<T, F> {
     }
 }
 
-impl<T: 'static, U: 'static, F: Fn(Vec<T>) -> Outcome<Vec<U>> + 'static> Operator<T>
+impl<T: 'static, U: 'static, F: Fn(Vec<T>) -> ValueResult<Vec<U>> + 'static> Operator<T>
     for InBatches<T, F>
 {
     type Out = U;

@@ -37,13 +37,19 @@ pub fn to_array(values: &[&Value], data_type: &DataType) -> ArrayRef {
         DataType::Time32(_) => {
             numbers::<Time32MillisecondType>(values, data_type, |value| value.int() as i32)
         }
+        DataType::Timestamp(TimeUnit::Second, _) => {
+            numbers::<TimestampSecondType>(values, data_type, |value| value.int().div_euclid(1000))
+        }
+        DataType::Timestamp(TimeUnit::Microsecond, _) => {
+            numbers::<TimestampMicrosecondType>(values, data_type, Value::micros)
+        }
         DataType::Timestamp(..) => {
             numbers::<TimestampMillisecondType>(values, data_type, Value::int)
         }
         DataType::List(item) => {
             let offsets =
                 OffsetBuffer::from_lengths(values.iter().map(|value| value.items().len()));
-            let items = Vec::from_iter(values.iter().flat_map(|value| value.items()));
+            let items: Vec<_> = values.iter().flat_map(|value| value.items()).collect();
             Arc::new(ListArray::new(
                 item.clone(),
                 offsets,
@@ -55,7 +61,7 @@ pub fn to_array(values: &[&Value], data_type: &DataType) -> ArrayRef {
             let columns = fields.iter().enumerate().map(|(index, field)| {
                 let parts =
                     values.iter().map(|value| value.items().get(index).unwrap_or(Value::NULL));
-                to_array(&Vec::from_iter(parts), field.data_type())
+                to_array(&parts.collect::<Vec<_>>(), field.data_type())
             });
             Arc::new(StructArray::new(fields.clone(), columns.collect(), nulls(values)))
         }
@@ -75,7 +81,7 @@ fn numbers<T: ArrowPrimitiveType>(
     data_type: &DataType,
     get: impl Fn(&Value) -> T::Native,
 ) -> ArrayRef {
-    let numbers = Vec::from_iter(values.iter().map(|value| get(value)));
+    let numbers: Vec<_> = values.iter().map(|value| get(value)).collect();
     Arc::new(
         PrimitiveArray::<T>::new(numbers.into(), nulls(values)).with_data_type(data_type.clone()),
     )
@@ -101,6 +107,14 @@ pub fn from_array(array: &dyn Array) -> Vec<Value> {
         DataType::Time32(_) => {
             values::<Time32MillisecondType>(array, |millis| Value::Time(millis.into()))
         }
+        DataType::Timestamp(TimeUnit::Second, _) => {
+            values::<TimestampSecondType>(array, |seconds| {
+                Value::Time(seconds.saturating_mul(1000))
+            })
+        }
+        DataType::Timestamp(TimeUnit::Microsecond, _) => {
+            values::<TimestampMicrosecondType>(array, Value::time)
+        }
         DataType::Timestamp(..) => values::<TimestampMillisecondType>(array, Value::Time),
         DataType::List(_) => array
             .as_list::<i32>()
@@ -108,8 +122,8 @@ pub fn from_array(array: &dyn Array) -> Vec<Value> {
             .map(|items| items.map(|items| Value::list(from_array(&items))).into())
             .collect(),
         DataType::Struct(_) => {
-            let columns =
-                Vec::from_iter(array.as_struct().columns().iter().map(|column| from_array(column)));
+            let columns: Vec<_> =
+                array.as_struct().columns().iter().map(|column| from_array(column)).collect();
             let row =
                 |index: usize| Value::list(columns.iter().map(|column| column[index].clone()));
             (0..array.len()).map(|index| array.is_valid(index).then(|| row(index)).into()).collect()

@@ -3,7 +3,7 @@
 use super::decimal::{self, Digits};
 use super::text::{self, Style};
 use super::time::{self, DAY_MILLIS};
-use super::{Outcome, Value, types};
+use super::{Value, ValueResult, types};
 use arrow::datatypes::DataType::{self, *};
 use arrow::datatypes::i256;
 
@@ -12,7 +12,7 @@ pub fn is_possible(from: &DataType, to: &DataType) -> bool {
         (Interval(_), _) => false,
         (Null, _) | (_, Utf8) => true,
         (Utf8, _) => !to.is_nested(),
-        (Date32, Timestamp(..)) | (Timestamp(..), Date32 | Time32(_)) => true,
+        (Date32, Timestamp(..)) | (Timestamp(..), Date32 | Time32(_) | Timestamp(..)) => true,
         (List(from), List(to)) => is_possible(from.data_type(), to.data_type()),
         (Struct(from), Struct(to)) => {
             from.len() == to.len()
@@ -27,7 +27,7 @@ pub fn is_possible(from: &DataType, to: &DataType) -> bool {
     }
 }
 
-pub fn cast(value: &Value, from: &DataType, to: &DataType) -> Outcome {
+pub fn cast(value: &Value, from: &DataType, to: &DataType) -> ValueResult {
     match (value, from, to) {
         _ if value.is_null() || from == to => Ok(value.clone()),
         (_, _, Utf8) => Ok(text::show(value, from, Style::Cast).into()),
@@ -36,9 +36,12 @@ pub fn cast(value: &Value, from: &DataType, to: &DataType) -> Outcome {
         (Value::Text(text), ..) => text::parse(text, to),
         (Value::Bool(value), ..) => cast(&Value::Int((*value).into()), &Int64, to),
         (Value::Int(number), _, Boolean) => Ok(Value::Bool(*number != 0)),
-        (Value::Time(millis), _, Date32) => Ok(Value::Time(time::floor(*millis, DAY_MILLIS))),
-        (Value::Time(millis), _, Time32(_)) => Ok(Value::Time(millis.rem_euclid(DAY_MILLIS))),
-        (Value::Time(_), _, Timestamp(..)) => Ok(value.clone()),
+        (Value::Time(_) | Value::Micros(_), _, Time32(_)) => {
+            Ok(Value::Time(value.int().rem_euclid(DAY_MILLIS)))
+        }
+        (Value::Time(_) | Value::Micros(_), _, Date32 | Timestamp(..)) => {
+            Ok(time::value_at(value.micros(), to))
+        }
         (Value::List(items), List(from), List(to)) => {
             list(items.iter().map(|item| cast(item, from.data_type(), to.data_type())))
         }
@@ -58,8 +61,8 @@ pub fn cast(value: &Value, from: &DataType, to: &DataType) -> Outcome {
     }
 }
 
-fn list(items: impl Iterator<Item = Outcome>) -> Outcome {
-    items.collect::<Outcome<Vec<_>>>().map(Value::list)
+fn list(items: impl Iterator<Item = ValueResult>) -> ValueResult {
+    items.collect::<ValueResult<Vec<_>>>().map(Value::list)
 }
 
 fn without_fraction(text: &str) -> &str {
@@ -69,7 +72,7 @@ fn without_fraction(text: &str) -> &str {
     }
 }
 
-fn cast_number(value: &Value, from: &DataType, to: &DataType) -> Outcome {
+fn cast_number(value: &Value, from: &DataType, to: &DataType) -> ValueResult {
     let scale = Digits::of(from).scale;
     match (value, to) {
         (Value::Int(number), Float64) => Ok((*number as f64).into()),

@@ -1,6 +1,6 @@
 //! Exact numbers, with Flink's scales and its rounding: a half goes away from zero.
 
-use super::{Outcome, Value, types};
+use super::{Value, ValueResult, types};
 use arrow::datatypes::{DataType, i256};
 
 pub const MAX_DIGITS: i32 = 38;
@@ -66,7 +66,7 @@ pub fn shift(digits: i256, places: i32) -> Option<i256> {
 }
 
 /// Returns the value of an integer or decimal type with these digits. `None` stands for too many of them.
-pub fn fit(digits: Option<i128>, exact: &DataType) -> Outcome {
+pub fn fit(digits: Option<i128>, exact: &DataType) -> ValueResult {
     let value = digits.and_then(|digits| match exact {
         DataType::Decimal128(precision, _) => (digits.unsigned_abs()
             < 10_u128.pow((*precision).into()))

@@ -2,6 +2,7 @@
 
 use super::{Row, Value};
 use arrow::datatypes::{DataType, FieldRef};
+use std::sync::Once;
 use tidegate_connectors::late_type::LateType;
 
 /// The way in which a format holds times, decimals and bytes.
@@ -13,8 +14,22 @@ pub enum Notation {
     /// A schema or the database tells the types.
     #[default]
     Typed,
+    /// Like `Typed`, but a timestamp is written as a number in the unit of its column.
+    Arrow,
 }
 
+/// The origin of a table's types.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub enum Typing {
+    #[default]
+    Declared,
+    /// They come from the first rows of a file. A later value must look like those, or it would lose a part.
+    Inferred,
+    /// The same, for a query that reads all columns, and so would miss one that comes later.
+    InferredAndWhole,
+}
+
+/// The way in which the values of a table are read and written.
 #[derive(Clone, Default)]
 pub struct Rules {
     pub notation: Notation,
@@ -23,18 +38,27 @@ pub struct Rules {
     /// A value that can't be read is `NULL`.
     pub ignores_errors: bool,
     pub null_text: Option<String>,
-    /// The end of the message for a value that can't be read.
-    pub advice: &'static str,
+    pub typing: Typing,
+    /// A schema tells the unit of the numbers that stand for times in JSON.
+    pub has_schema: bool,
+    /// Such numbers have the precision of their column in a database.
+    pub is_from_debezium: bool,
+    /// The columns of the primary key, if the table is read as changes.
+    pub key: Vec<String>,
 }
 
+/// The names, types and places of the columns in a record.
 pub struct Layout {
     pub names: &'static [&'static str],
     pub(super) columns: Vec<Column>,
     /// The number of values in a row that is read.
     pub(super) width: usize,
     pub(super) rules: Rules,
+    /// Used up by the warning that records have other fields.
+    pub(super) warning: Once,
 }
 
+/// One column of a [`Layout`].
 pub(super) struct Column {
     /// Its place in a row; `None` if it is skipped.
     pub index: Option<usize>,
@@ -62,17 +86,18 @@ impl Layout {
         });
 
         Box::leak(Box::new(Layout {
-            names: Vec::from_iter(names).leak(),
+            names: names.collect::<Vec<_>>().leak(),
             columns: columns.collect(),
             width,
             rules: rules.clone(),
+            warning: Once::new(),
         }))
     }
 
     /// Describes rows that have exactly these columns.
     pub fn whole(fields: &[FieldRef], rules: &Rules) -> &'static Layout {
         Layout::new(
-            &Vec::from_iter(fields.iter().cloned().zip((0..).map(Some))),
+            &fields.iter().cloned().zip((0..).map(Some)).collect::<Vec<_>>(),
             fields.len(),
             rules,
         )
@@ -86,18 +111,29 @@ impl Layout {
     pub fn row(&'static self, values: Row) -> TableRow {
         TableRow { layout: self, values }
     }
+
+    /// Returns a row as it is read from a record without values.
+    pub fn nulls(&self) -> Row {
+        (0..self.width).map(|_| Value::Null).collect()
+    }
+
+    /// Returns the value that the first column has in a row.
+    pub fn first<'a>(&self, row: &'a [Value]) -> &'a Value {
+        self.columns[0].index.map_or(Value::NULL, |index| &row[index])
+    }
 }
 
+/// A row as a record of a format.
 pub struct TableRow {
     pub layout: &'static Layout,
     pub values: Row,
 }
 
-impl TableRow {
-    /// Returns the value of its first column.
-    pub fn first(&self) -> &Value {
-        self.layout.columns[0].index.map_or(Value::NULL, |index| &self.values[index])
-    }
+/// The key of a change, as a row whose other values are `NULL`.
+pub struct KeyRow {
+    pub values: Row,
+    /// Describes both keys, if that of the record lacks a column of the declared one.
+    pub mismatch: Option<String>,
 }
 
 /// Returns `true` for the words with which programs mark a missing number or time in CSV.

@@ -1,8 +1,8 @@
 //! Values as text, and back.
 
 use super::decimal::{self, Digits};
-use super::time::{self, DAY_MILLIS};
-use super::{Outcome, Value, types};
+use super::time::{self, SECOND_MICROS};
+use super::{Value, ValueResult, types};
 use arrow::datatypes::DataType;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use std::fmt::{Debug, UpperExp};
@@ -17,14 +17,14 @@ pub enum Style {
 
 pub fn show(value: &Value, data_type: &DataType, style: Style) -> String {
     match (value, data_type) {
-        (Value::Null, _) => "NULL".to_owned(),
+        (Value::Null | Value::Unknown, _) => "NULL".to_owned(),
         (Value::Bool(value), _) if style == Style::Cast => value.to_string().to_uppercase(),
         (Value::Bool(value), _) => value.to_string(),
         (Value::Int(number), _) => number.to_string(),
         (Value::Float(number), DataType::Float32) => show_float(number.0 as f32, style),
         (Value::Float(number), _) => show_float(number.0, style),
         (Value::Decimal(digits), _) => decimal::show(**digits, Digits::of(data_type).scale),
-        (Value::Time(millis), _) => show_time(*millis, data_type, style),
+        (Value::Time(_) | Value::Micros(_), _) => show_time(value, data_type, style),
         (Value::Text(text), _) => text.to_string(),
         (Value::Bytes(bytes), _) if style == Style::Cast => {
             String::from_utf8_lossy(bytes).into_owned()
@@ -45,16 +45,22 @@ pub fn show_all<'a>(
     types: impl Iterator<Item = &'a DataType>,
     style: Style,
 ) -> String {
-    Vec::from_iter(values.iter().zip(types).map(|(value, data_type)| show(value, data_type, style)))
+    values
+        .iter()
+        .zip(types)
+        .map(|(value, data_type)| show(value, data_type, style))
+        .collect::<Vec<_>>()
         .join(", ")
 }
 
-/// Escapes the characters that would break a line, or command a terminal.
+/// Escapes the characters that would break a line, turn its direction, or command a terminal.
 pub fn printable(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for character in text.chars() {
         if character.is_control() {
             shown.extend(character.escape_debug())
+        } else if matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}') {
+            shown.extend(character.escape_unicode())
         } else {
             shown.push(character)
         }
@@ -72,19 +78,24 @@ fn show_float<F: Copy + Debug + UpperExp + Into<f64>>(number: F, style: Style) -
     if text.contains('.') { text } else { text.replace('E', ".0E") }
 }
 
-fn show_time(millis: i64, data_type: &DataType, style: Style) -> String {
-    let Ok(time) = time::to_civil(millis) else { return format!("{millis} ms") };
-    let places = if millis % 1000 == 0 { 0 } else { 3 };
+fn show_time(value: &Value, data_type: &DataType, style: Style) -> String {
+    let Ok(time) = time::to_civil(value.micros()) else { return format!("{} ms", value.int()) };
+    let has_fractions =
+        matches!(data_type, DataType::Timestamp(..)) && time::resolution(data_type) < SECOND_MICROS;
+    let places = match value {
+        Value::Micros(_) => 6,
+        _ if value.int() % 1000 != 0 || style == Style::Cast && has_fractions => 3,
+        _ => 0,
+    };
 
     match data_type {
         DataType::Date32 => time.date().to_string(),
         DataType::Time32(_) => format!("{:.places$}", time.time()),
-        _ if style == Style::Cast => format!("{} {:.3}", time.date(), time.time()),
         _ => format!("{} {:.places$}", time.date(), time.time()),
     }
 }
 
-pub fn parse(text: &str, data_type: &DataType) -> Outcome {
+pub fn parse(text: &str, data_type: &DataType) -> ValueResult {
     let word = text.trim_ascii();
     let value = match data_type {
         DataType::Utf8 => Some(text.into()),
@@ -92,11 +103,12 @@ pub fn parse(text: &str, data_type: &DataType) -> Outcome {
         DataType::Boolean => parse_bool(word).map(Value::Bool),
         DataType::Float32 => word.parse::<f32>().ok().map(|number| f64::from(number).into()),
         DataType::Float64 => word.parse::<f64>().ok().map(Value::from),
-        DataType::Timestamp(..) => time::parse(word).map(Value::Time),
-        DataType::Date32 => {
-            time::parse(word).map(|millis| Value::Time(time::floor(millis, DAY_MILLIS)))
+        DataType::Timestamp(..) | DataType::Date32 => {
+            time::parse_leniently(word).map(|micros| time::value_at(micros, data_type))
         }
-        DataType::Time32(_) => time::parse_time_of_day(word).map(Value::Time),
+        DataType::Time32(_) => {
+            time::parse_time_of_day(word).map(|micros| time::value_at(micros, data_type))
+        }
         DataType::Binary => BASE64_STANDARD.decode(word).ok().map(|bytes| bytes[..].into()),
         DataType::Decimal128(_, scale) => {
             decimal::fit(decimal::parse(word, (*scale).into()), data_type).ok()
@@ -107,13 +119,19 @@ pub fn parse(text: &str, data_type: &DataType) -> Outcome {
         }
         _ => None,
     };
-    value.ok_or_else(|| {
-        format!(
-            "'{}' is not a valid {}",
-            format!("{text:.60}").escape_debug(),
-            types::name(data_type)
-        )
-    })
+    value.ok_or_else(|| invalid(text, data_type))
+}
+
+/// Returns the reason why a text is refused for a type.
+pub fn invalid(text: &str, data_type: &DataType) -> String {
+    let start = format!("{text:.60}");
+    format!("'{}' is not a valid {}", start.escape_debug(), types::name(data_type))
+}
+
+/// Returns `true` for digits that a number couldn't keep as they are, such as a postcode or a telephone number.
+pub fn is_code(text: &str) -> bool {
+    let digits = text.strip_prefix('-').unwrap_or(text);
+    matches!(digits.as_bytes(), [b'0', b'0'..=b'9', ..] | [b'+', ..])
 }
 
 fn parse_bool(word: &str) -> Option<bool> {

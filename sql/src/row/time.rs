@@ -1,34 +1,54 @@
-//! Converts between milliseconds and the calendar, which is always that of UTC.
+//! Converts between the calendar, which is always that of UTC, and microseconds since 1970.
 
-use super::Outcome;
+use super::{Value, ValueResult};
+use arrow::datatypes::{DataType, TimeUnit};
 use jiff::SignedDuration;
 use jiff::civil::{self, DateTime};
 use jiff::fmt::temporal::Pieces;
 
 pub const DAY_MILLIS: i64 = 86_400_000;
+pub const SECOND_MICROS: i64 = 1_000_000;
+pub const DAY_MICROS: i64 = 86_400 * SECOND_MICROS;
+
 const EPOCH: DateTime = civil::datetime(1970, 1, 1, 0, 0, 0, 0);
 /// The years 0 to 9999.
-const RANGE: std::ops::Range<i64> = -62_167_219_200_000..253_402_300_800_000;
+const RANGE: std::ops::Range<i64> =
+    -62_167_219_200 * SECOND_MICROS..253_402_300_800 * SECOND_MICROS;
 
-pub fn checked(millis: i64) -> Outcome<i64> {
-    if RANGE.contains(&millis) {
-        Ok(millis)
+pub fn checked(micros: i64) -> ValueResult<i64> {
+    if RANGE.contains(&micros) {
+        Ok(micros)
     } else {
-        Err(format!("{millis} ms after 1970 is not in the years 0 to 9999"))
+        Err("the time is not in the years 0 to 9999".to_owned())
     }
 }
 
-pub fn to_civil(millis: i64) -> Outcome<DateTime> {
-    Ok(EPOCH + SignedDuration::from_millis(checked(millis)?))
+pub fn to_civil(micros: i64) -> ValueResult<DateTime> {
+    Ok(EPOCH + SignedDuration::from_micros(checked(micros)?))
 }
 
-pub fn to_millis(time: DateTime) -> i64 {
+pub fn to_micros(time: DateTime) -> i64 {
     let since = time.duration_since(EPOCH);
-    since.as_secs() * 1000 + i64::from(since.subsec_nanos().div_euclid(1_000_000))
+    since.as_secs() * SECOND_MICROS + i64::from(since.subsec_nanos().div_euclid(1000))
 }
 
-pub fn floor(millis: i64, unit: i64) -> i64 {
-    millis - millis.rem_euclid(unit)
+pub fn floor(time: i64, unit: i64) -> i64 {
+    time - time.rem_euclid(unit)
+}
+
+/// Returns the microseconds between two neighbouring values of a type of times.
+pub fn resolution(data_type: &DataType) -> i64 {
+    match data_type {
+        DataType::Date32 => DAY_MICROS,
+        DataType::Timestamp(TimeUnit::Second, _) => SECOND_MICROS,
+        DataType::Timestamp(TimeUnit::Microsecond, _) => 1,
+        _ => 1000,
+    }
+}
+
+/// Returns the last value of a type that is not after a time.
+pub fn value_at(micros: i64, data_type: &DataType) -> Value {
+    Value::time(floor(micros, resolution(data_type)))
 }
 
 /// Reads a date with an optional time and offset. A space or `T` may stand between date and time.
@@ -44,12 +64,30 @@ pub fn parse(text: &str) -> Option<i64> {
         (None, None) => 0,
         (None, Some(_)) => return None,
     };
-    Some(
-        to_millis(pieces.date().to_datetime(pieces.time().unwrap_or_default()))
-            - i64::from(offset) * 1000,
-    )
+
+    let local = pieces.date().to_datetime(pieces.time().unwrap_or_default());
+    Some(to_micros(local) - i64::from(offset) * SECOND_MICROS)
+}
+
+/// Also reads parts with a single digit, as Flink does: `2024-1-5 9:30:00`.
+pub fn parse_leniently(text: &str) -> Option<i64> {
+    parse(text).or_else(|| parse(&with_two_digits(text)))
+}
+
+fn with_two_digits(text: &str) -> String {
+    let (whole, fraction) = text.split_at(text.find('.').unwrap_or(text.len()));
+    let separators = ['-', ' ', ':'];
+    let mut padded = String::new();
+
+    for part in whole.split_inclusive(separators) {
+        if part.trim_end_matches(separators).len() == 1 {
+            padded.push('0');
+        }
+        padded.push_str(part);
+    }
+    padded + fraction
 }
 
 pub fn parse_time_of_day(text: &str) -> Option<i64> {
-    Some(to_millis(EPOCH.date().to_datetime(text.parse().ok()?)))
+    Some(to_micros(EPOCH.date().to_datetime(text.parse().ok()?)))
 }

@@ -4,7 +4,10 @@ use super::decimal;
 use arrow::datatypes::DataType::{self, *};
 use arrow::datatypes::{Field, Fields, TimeUnit};
 
+/// `TIMESTAMP(3)`, the type of the clock and of the bounds of windows.
 pub const TIMESTAMP: DataType = Timestamp(TimeUnit::Millisecond, None);
+/// `TIMESTAMP(6)`, which is also the type without a precision.
+pub const FINE_TIMESTAMP: DataType = Timestamp(TimeUnit::Microsecond, None);
 pub const TIME: DataType = Time32(TimeUnit::Millisecond);
 
 pub fn column(name: &str, data_type: DataType) -> Field {
@@ -15,7 +18,31 @@ pub fn array_of(item: DataType) -> DataType {
     List(column("element", item).into())
 }
 
-/// Returns the name in SQL. Checkpoints contain it.
+/// Returns the type of `TIMESTAMP(digits)`.
+pub fn timestamp(digits: u64) -> DataType {
+    match digits {
+        0 => Timestamp(TimeUnit::Second, None),
+        1..=3 => TIMESTAMP,
+        _ => FINE_TIMESTAMP,
+    }
+}
+
+/// Returns the finest unit of the timestamps in a type; `None` if it has none.
+pub fn finest_unit(data_type: &DataType) -> Option<TimeUnit> {
+    match data_type {
+        Timestamp(unit, _) => Some(*unit),
+        List(item) => finest_unit(item.data_type()),
+        Struct(fields) => fields.iter().filter_map(|field| finest_unit(field.data_type())).max(),
+        _ => None,
+    }
+}
+
+/// Returns `true` if two types differ at most in the precision of their timestamps.
+pub fn are_alike(one: &DataType, other: &DataType) -> bool {
+    one == other || finest_unit(one).is_some() && name(one) == name(other)
+}
+
+/// Returns the name in SQL. Checkpoints contain it, so it lacks the precision of timestamps.
 pub fn name(data_type: &DataType) -> String {
     let word = match data_type {
         Null => "NULL",
@@ -40,7 +67,7 @@ pub fn name(data_type: &DataType) -> String {
             };
             return format!(
                 "ROW<{}>",
-                Vec::from_iter(fields.iter().map(|field| describe(field))).join(", ")
+                fields.iter().map(|field| describe(field)).collect::<Vec<_>>().join(", ")
             );
         }
         Map(..) => "MAP",
@@ -65,7 +92,7 @@ pub fn nearest(foreign: &DataType) -> Option<DataType> {
         Binary | LargeBinary | BinaryView | FixedSizeBinary(_) => Binary,
         Date32 | Date64 => Date32,
         Time32(_) | Time64(_) => TIME,
-        Timestamp(..) => TIMESTAMP,
+        Timestamp(unit, _) => Timestamp((*unit).min(TimeUnit::Microsecond), None),
         List(item) | LargeList(item) => array_of(nearest(item.data_type())?),
         Struct(fields) => {
             Struct(fields.iter().map(|field| nearest_column(field)).collect::<Option<Fields>>()?)
@@ -83,7 +110,14 @@ pub fn common(one: &DataType, other: &DataType) -> Option<DataType> {
     Some(match (one, other) {
         _ if one == other => one.clone(),
         (Null, known) | (known, Null) => known.clone(),
-        (Date32, Timestamp(..)) | (Timestamp(..), Date32) => TIMESTAMP,
+        (Date32, time @ Timestamp(..)) | (time @ Timestamp(..), Date32) => time.clone(),
+        (Timestamp(one, _), Timestamp(other, _)) => Timestamp(*one.max(other), None),
+        (Struct(fields), Struct(others)) if are_alike(one, other) => {
+            let fields = fields.iter().zip(others).map(|(field, other)| {
+                Some(column(field.name(), common(field.data_type(), other.data_type())?))
+            });
+            Struct(fields.collect::<Option<Fields>>()?)
+        }
         (List(one), List(other)) => array_of(common(one.data_type(), other.data_type())?),
         _ if !one.is_numeric() || !other.is_numeric() => return None,
         (Float32, whole) | (whole, Float32) if whole.is_integer() => Float32,
@@ -96,7 +130,7 @@ pub fn common(one: &DataType, other: &DataType) -> Option<DataType> {
 /// Returns `true` if a value may be written to a column without `CAST`. A number that is too large is an error of its row.
 pub fn is_assignable(from: &DataType, to: &DataType) -> bool {
     match (from, to) {
-        (Null, _) | (Date32, Timestamp(..)) => true,
+        (Null, _) | (Date32 | Timestamp(..), Timestamp(..)) => true,
         (List(from), List(to)) => is_assignable(from.data_type(), to.data_type()),
         (Struct(from), Struct(to)) => {
             from.len() == to.len()

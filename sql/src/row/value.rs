@@ -6,7 +6,8 @@ use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+/// A value of any type.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Value {
     #[default]
     Null,
@@ -21,12 +22,22 @@ pub enum Value {
     Bytes(Arc<Vec<u8>>),
     /// An `ARRAY`, a `ROW`, or a key of several columns.
     List(Arc<Vec<Value>>),
+    /// Microseconds since 1970, for a `TIMESTAMP` between two milliseconds. Others are a `Time`, so each has one form.
+    Micros(i64),
+    /// A value that a step didn't store. Unlike `NULL`, it makes all that is computed from it unknown, too. Results show `NULL`.
+    Unknown,
 }
 
 const _: () = assert!(size_of::<Value>() == 16);
 
 impl Value {
     pub const NULL: &Value = &Value::Null;
+    pub const UNKNOWN: &Value = &Value::Unknown;
+
+    /// Returns the time so many microseconds after 1970.
+    pub fn time(micros: i64) -> Self {
+        if micros % 1000 == 0 { Value::Time(micros / 1000) } else { Value::Micros(micros) }
+    }
 
     pub fn decimal(digits: i128) -> Self {
         Value::Decimal(Box::new(digits))
@@ -53,6 +64,40 @@ impl Value {
     pub fn is_null(&self) -> bool {
         matches!(self, Value::Null)
     }
+
+    pub fn is_unknown(&self) -> bool {
+        matches!(self, Value::Unknown)
+    }
+
+    /// Returns `true` if it is `NULL` or unknown.
+    pub fn is_missing(&self) -> bool {
+        matches!(self, Value::Null | Value::Unknown)
+    }
+
+    /// Removes the microseconds of all times in it.
+    pub fn cut_to_millis(&mut self) {
+        match self {
+            Value::Micros(_) => *self = Value::Time(self.int()),
+            Value::List(items) => Arc::make_mut(items).iter_mut().for_each(Value::cut_to_millis),
+            _ => {}
+        }
+    }
+
+    /// Orders values of different kinds, of which a column has only one beside the missing ones.
+    fn kind(&self) -> u8 {
+        match self {
+            Value::Null => 0,
+            Value::Unknown => 1,
+            Value::Bool(_) => 2,
+            Value::Int(_) => 3,
+            Value::Float(_) => 4,
+            Value::Decimal(_) => 5,
+            Value::Time(_) | Value::Micros(_) => 6,
+            Value::Text(_) => 7,
+            Value::Bytes(_) => 8,
+            Value::List(_) => 9,
+        }
+    }
 }
 
 /// The plan has checked the types. So these return the content, and something empty for `NULL`.
@@ -61,10 +106,19 @@ impl Value {
         matches!(self, Value::Bool(true))
     }
 
+    /// Returns an integer, or the milliseconds of a time.
     pub fn int(&self) -> i64 {
         match self {
             Value::Int(number) | Value::Time(number) => *number,
+            Value::Micros(micros) => micros.div_euclid(1000),
             _ => 0,
+        }
+    }
+
+    pub fn micros(&self) -> i64 {
+        match self {
+            Value::Micros(micros) => *micros,
+            other => other.int().saturating_mul(1000),
         }
     }
 
@@ -104,12 +158,38 @@ impl Value {
     }
 }
 
+impl Ord for Value {
+    fn cmp(&self, other: &Self) -> Ordering {
+        use Value::{Bool, Bytes, Decimal, Float, Int, List, Micros, Text, Time};
+
+        match (self, other) {
+            (Bool(one), Bool(other)) => one.cmp(other),
+            (Int(one), Int(other)) | (Time(one), Time(other)) => one.cmp(other),
+            (Time(_) | Micros(_), Time(_) | Micros(_)) => self.micros().cmp(&other.micros()),
+            (Float(one), Float(other)) => one.cmp(other),
+            (Decimal(one), Decimal(other)) => one.cmp(other),
+            (Text(one), Text(other)) => one.cmp(other),
+            (Bytes(one), Bytes(other)) => one.cmp(other),
+            (List(one), List(other)) => one.cmp(other),
+            _ => self.kind().cmp(&other.kind()),
+        }
+    }
+}
+
+impl PartialOrd for Value {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
 impl Hash for Value {
     fn hash<H: Hasher>(&self, state: &mut H) {
         match self {
-            Value::Null => state.write_u64(u64::MAX),
+            Value::Null | Value::Unknown => state.write_u64(u64::MAX),
             Value::Bool(value) => state.write_u64(u64::from(*value)),
-            Value::Int(number) | Value::Time(number) => state.write_i64(*number),
+            Value::Int(number) | Value::Time(number) | Value::Micros(number) => {
+                state.write_i64(*number)
+            }
             Value::Float(number) => state.write_u64(number.canonical().to_bits()),
             Value::Decimal(digits) => state.write_i128(**digits),
             Value::Text(_) | Value::Bytes(_) => state.write(self.bytes()),

@@ -3,7 +3,7 @@
 use super::Value;
 use super::layout::{Column, Layout, Notation, Rules, TableRow};
 use super::text::{self, Style};
-use arrow::datatypes::DataType;
+use arrow::datatypes::{DataType, TimeUnit};
 use serde::ser::{Error, Serialize, SerializeStruct, Serializer};
 use serde_json::value::RawValue;
 use tidegate::prelude::Timestamp;
@@ -29,6 +29,7 @@ fn write_fields<S: Serializer>(
     fields.end()
 }
 
+/// One value, with all that decides how it is written.
 struct Cell<'a> {
     value: &'a Value,
     column: &'a Column,
@@ -45,7 +46,7 @@ impl Serialize for Cell<'_> {
             (Value::Bool(value), ..) => output.serialize_bool(*value),
             (Value::Int(number), ..) => output.serialize_i64(*number),
             (Value::Text(text), ..) => output.serialize_str(text),
-            (Value::Time(_), _, Notation::Json) if rules.has_iso_times => {
+            (Value::Time(_) | Value::Micros(_), _, Notation::Json) if rules.has_iso_times => {
                 output.serialize_str(&as_text().replace(' ', "T"))
             }
             (_, _, Notation::Csv) => output.serialize_str(&as_text()),
@@ -61,7 +62,16 @@ impl Serialize for Cell<'_> {
             (Value::Time(millis), DataType::Timestamp(..), Notation::Typed) => {
                 output.serialize_some(&Timestamp(*millis))
             }
-            (Value::Bytes(bytes), _, Notation::Typed) => output.serialize_bytes(bytes),
+            (Value::Micros(_), _, Notation::Typed) => {
+                output.serialize_str(&(as_text().replace(' ', "T") + "+00:00"))
+            }
+            (_, DataType::Timestamp(TimeUnit::Microsecond, _), Notation::Arrow) => {
+                output.serialize_i64(value.micros())
+            }
+            (_, DataType::Timestamp(..), Notation::Arrow) => output.serialize_i64(value.int()),
+            (Value::Bytes(bytes), _, Notation::Typed | Notation::Arrow) => {
+                output.serialize_bytes(bytes)
+            }
             (Value::List(values), DataType::Struct(_), _) if let Some(parts) = column.parts => {
                 write_fields(parts, values, output)
             }

@@ -1,7 +1,8 @@
 //! `GROUP BY` and `DISTINCT`.
 
 use super::columns::{Id, among, arguments_of, ids_in, reference, references};
-use super::flow::{Compiled, Demand, Time, Wanted, of_kind, position_or_push};
+use super::edits::{Memory, of_kind};
+use super::flow::{Compiled, Demand, Time, Wanted, position_or_push};
 use super::window::WindowsStep;
 use super::{Planner, Relation, Step, columns::Role};
 use crate::functions::aggregates::Aggregate;
@@ -12,12 +13,14 @@ use crate::operators::slots::Slots;
 use crate::operators::stateful::{Stateful, Timing};
 use crate::operators::windows::{Shape, Window};
 use crate::plan::Node;
-use crate::problem::{Planned, refuse};
+use crate::problem::{PlanResult, refuse};
 use crate::row::types;
 use datafusion_expr::expr::AggregateFunction;
 use datafusion_expr::utils::grouping_set_to_exprlist;
 use datafusion_expr::{Case, Expr, LogicalPlan, lit, logical_plan};
+use tidegate::operator::StateParameters;
 
+/// A `GROUP BY` or `DISTINCT`.
 pub struct AggregateStep {
     input: Relation,
     keys: Vec<Id>,
@@ -26,12 +29,14 @@ pub struct AggregateStep {
     time: Option<Time>,
 }
 
+/// The operator that keeps the groups.
 enum Grouping {
     /// The engine's windows, in which a row is added once, however many of them it is in. They append their bounds.
     Windows(Window, [Id; 3]),
     Keys(Timing),
 }
 
+/// An aggregate over the columns of its input.
 struct BoundCall {
     result: Id,
     /// It is `NULL` for the rows that a `FILTER` leaves out.
@@ -40,24 +45,25 @@ struct BoundCall {
 }
 
 impl Planner<'_> {
-    pub(super) fn distinct(&mut self, input: &LogicalPlan) -> Planned<Relation> {
+    pub(super) fn distinct(&mut self, input: &LogicalPlan) -> PlanResult<Relation> {
         let input = self.lower(input, Vec::new())?;
         let keys = input.outputs.clone();
         self.aggregate(input, keys, Vec::new(), "distinct")
     }
 
-    pub(super) fn group_by(&mut self, node: &logical_plan::Aggregate) -> Planned<Relation> {
+    pub(super) fn group_by(&mut self, node: &logical_plan::Aggregate) -> PlanResult<Relation> {
         let mut input = self.lower(&node.input, Vec::new())?;
 
         // A key that is written twice has only one column.
-        let columns =
-            Vec::from_iter(grouping_set_to_exprlist(&node.group_expr)?.into_iter().cloned());
+        let columns: Vec<_> =
+            grouping_set_to_exprlist(&node.group_expr)?.into_iter().cloned().collect();
         let end = columns.iter().position(|key| arguments_of(key, END_OF_KEYS).is_some());
         let (written, implied) = columns.split_at(end.unwrap_or(columns.len()));
 
-        match Vec::from_iter(
-            written.iter().filter(|key| arguments_of(key, WINDOW_BOUNDS[0]).is_some()),
-        )[..]
+        match written
+            .iter()
+            .filter(|key| arguments_of(key, WINDOW_BOUNDS[0]).is_some())
+            .collect::<Vec<_>>()[..]
         {
             [] => {}
             [marker] => {
@@ -78,7 +84,7 @@ impl Planner<'_> {
             }
             _ => input.bind(key, &node.input),
         };
-        let keys = written.iter().map(bind_key).collect::<Planned<_>>()?;
+        let keys = written.iter().map(bind_key).collect::<PlanResult<_>>()?;
 
         let mut calls = Vec::new();
         for value in input.bind_all(&node.aggr_expr, &node.input)? {
@@ -96,12 +102,14 @@ impl Planner<'_> {
         Ok(relation)
     }
 
-    fn call(&mut self, call: &AggregateFunction, retracts: bool) -> Planned<BoundCall> {
+    fn call(&mut self, call: &AggregateFunction, retracts: bool) -> PlanResult<BoundCall> {
         let name = call.func.name();
         let function = Aggregate::named(name).expect("only these are declared");
         let arguments = &call.params.args;
-        let types =
-            arguments.iter().map(|argument| self.type_of(argument)).collect::<Planned<Vec<_>>>()?;
+        let types = arguments
+            .iter()
+            .map(|argument| self.type_of(argument))
+            .collect::<PlanResult<Vec<_>>>()?;
         let result_type = function.result_type(&types)?;
 
         if retracts && function.depends_on_order() {
@@ -144,7 +152,7 @@ impl Planner<'_> {
         mut keys: Vec<Expr>,
         mut calls: Vec<BoundCall>,
         kind: &str,
-    ) -> Planned<Relation> {
+    ) -> PlanResult<Relation> {
         let (window, end) = self.window_in(&input, &keys).unzip();
         let mut time = end.map(Time::before);
         let mut grouping = Grouping::Keys(if window.is_some() {
@@ -200,12 +208,12 @@ impl Planner<'_> {
         input: &Relation,
         keys: &[Expr],
         calls: &[BoundCall],
-    ) -> Planned<bool> {
+    ) -> PlanResult<bool> {
         let Step::Windows(WindowsStep { window, partition, bounds: ids, .. }) = &*input.step else {
             return Ok(false);
         };
         let bounds = references(ids);
-        let others = Vec::from_iter(keys.iter().filter(|key| !bounds.contains(key)).cloned());
+        let others: Vec<_> = keys.iter().filter(|key| !bounds.contains(key)).cloned().collect();
 
         if let (Shape::Session { .. }, Some(partition)) = (window.shape, partition)
             && self.in_stored_order(partition) != self.in_stored_order(&self.below_step(&others)?)
@@ -222,49 +230,71 @@ impl Planner<'_> {
         &mut self,
         step: AggregateStep,
         demand: &Demand,
-    ) -> Planned<Compiled> {
+    ) -> PlanResult<Compiled> {
         let AggregateStep { input, keys, mut calls, grouping, time } = step;
         calls.retain(|call| demand.needed.contains(&call.result));
 
         let mut wanted = Wanted { keys: self.sources(&keys), time, ..Wanted::default() };
-        let mut parameters = self.input_parameters(demand, "", &input, &mut wanted)?;
-        let mut layout = keys.clone();
-        let mut names = Vec::new();
-
-        for BoundCall { result, argument, call } in &mut calls {
-            let name = &self.columns[*result].name;
+        for BoundCall { argument, call, .. } in &mut calls {
             if *argument != lit(1_i64) {
                 call.column =
                     Some(keys.len() + position_or_push(&mut wanted.values, argument.clone()));
             }
-            parameters =
-                parameters.fixed(&format!("type in {name}"), types::name(&call.argument_type));
-            names.push(name.clone());
-            layout.push(*result);
         }
 
-        let calls = calls.into_iter().map(|bound| bound.call).collect();
+        let has_windows =
+            matches!(grouping, Grouping::Windows(..) | Grouping::Keys(Timing::PerWindow));
+        let parameters = self.group_parameters(demand, &input, &calls, has_windows, &mut wanted)?;
+        wanted.reader.counts = true;
+
+        let mut layout = keys.clone();
+        layout.extend(calls.iter().map(|call| call.result));
+        let names = calls.iter().map(|call| self.columns[call.result].name.clone()).collect();
         let aggregates = Aggregates {
-            calls,
-            slots: Slots::new(&demand.uid, names),
+            calls: calls.into_iter().map(|bound| bound.call).collect(),
+            slots: Slots::new(names),
             parameters: parameters.clone(),
         };
-        let input = self.flow(input, wanted)?;
 
-        Ok(match grouping {
+        match grouping {
             Grouping::Windows(window, bounds) => {
-                (Node::WindowAggregate(input, window, aggregates), [&layout[..], &bounds].concat())
+                layout.extend(bounds);
+                Ok((Node::WindowAggregate(self.flow(input, wanted)?, window, aggregates), layout))
             }
-            Grouping::Keys(timing) => {
+            Grouping::Keys(mut timing) => {
+                if input.traits.changes && self.must_keep(&input.traits, true) {
+                    timing = timing.without_expiry();
+                }
                 let groups = Groups { aggregates, keys: keys.len() };
-                (
-                    Node::Groups(
-                        input,
-                        Stateful::new(groups, timing, of_kind("GROUP BY", timing).and(parameters)),
-                    ),
-                    layout,
-                )
+                let step =
+                    Stateful::new(groups, timing, of_kind("GROUP BY", timing).and(parameters));
+                Ok((Node::Groups(self.flow(input, wanted)?, step), layout))
             }
-        })
+        }
+    }
+
+    fn group_parameters(
+        &self,
+        demand: &Demand,
+        input: &Relation,
+        calls: &[BoundCall],
+        has_windows: bool,
+        wanted: &mut Wanted,
+    ) -> PlanResult<StateParameters> {
+        let memory = if has_windows { Memory::Recent } else { Memory::Everything };
+        let aggregates: Vec<_> = calls
+            .iter()
+            .map(|bound| (bound.result, types::name(&bound.call.argument_type)))
+            .collect();
+
+        let mut compared = self.compared_in(input, wanted);
+        let distinct = calls.iter().filter(|bound| bound.call.is_distinct);
+        compared.extend(distinct.map(|bound| bound.argument.clone()));
+
+        Ok(self
+            .step_parameters(demand, &input.traits.sources, memory)
+            .and(self.input_parameters(demand, "", input, wanted)?)
+            .and(self.aggregate_parameters(demand, &aggregates, has_windows))
+            .and(self.precision_parameters(demand, "", &compared, wanted)?))
     }
 }

@@ -5,8 +5,9 @@ use crate::calc::compile::{Compiler, position_of};
 use crate::functions::operators::common_type;
 use crate::functions::typed::{MAX_OPERATIONS, Typed};
 use crate::operators::windows::Window;
-use crate::problem::{Planned, refuse};
+use crate::problem::{PlanResult, refuse};
 use crate::row::time::DAY_MILLIS;
+use crate::row::types;
 use arrow::datatypes::DataType;
 use datafusion_common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion_common::{Column, DFSchema, ScalarValue};
@@ -16,8 +17,10 @@ use std::collections::BTreeSet;
 /// Expressions are computed recursively, on the stacks of actors.
 const MAX_LEVELS: usize = 250;
 
+/// The number of a column.
 pub type Id = usize;
 
+/// What the plan knows of one column.
 pub struct ColumnInfo {
     /// Its value in terms of the tables' columns, without aliases. Checkpoints contain it.
     pub name: String,
@@ -85,7 +88,7 @@ impl Planner<'_> {
         &mut self,
         values: &[Expr],
         role_after: impl Fn(Role) -> Role,
-    ) -> Planned<Vec<Id>> {
+    ) -> PlanResult<Vec<Id>> {
         let add = |value: &Expr| {
             let id = self.add_column(
                 self.name_of(value),
@@ -103,7 +106,7 @@ impl Planner<'_> {
     }
 
     /// Rewrites expressions over the columns that a step passes on into ones over its input, to leave the step out.
-    pub(super) fn below_step(&self, exprs: &[Expr]) -> Planned<Vec<Expr>> {
+    pub(super) fn below_step(&self, exprs: &[Expr]) -> PlanResult<Vec<Expr>> {
         let source = |column: &Column| {
             Ok(self.columns[id_of(column)].source.clone().unwrap_or(column.clone().into()))
         };
@@ -118,26 +121,35 @@ impl Planner<'_> {
         }
     }
 
-    pub(super) fn typed(&self, expr: &Expr) -> Planned<Typed> {
+    pub(super) fn typed(&self, expr: &Expr) -> PlanResult<Typed> {
         let find = |column: &Column| (id_of(column), self.columns[id_of(column)].data_type.clone());
         Compiler::new(&self.catalog.functions, &find).compile(expr)
     }
 
-    pub(super) fn type_of(&self, expr: &Expr) -> Planned<DataType> {
+    pub(super) fn type_of(&self, expr: &Expr) -> PlanResult<DataType> {
         Ok(self.typed(expr)?.data_type)
     }
 
-    pub(super) fn converted(&self, expr: &Expr, target: &DataType) -> Planned<Expr> {
-        Ok(if self.type_of(expr)? == *target {
-            expr.clone()
-        } else {
-            cast(expr.clone(), target.clone())
-        })
+    pub(super) fn converted(&self, expr: &Expr, target: &DataType) -> PlanResult<Expr> {
+        // A timestamp has the same value in any finer precision.
+        let found = self.type_of(expr)?;
+        let fits = types::are_alike(&found, target)
+            && types::common(&found, target).as_ref() == Some(target);
+        Ok(if fits { expr.clone() } else { cast(expr.clone(), target.clone()) })
+    }
+
+    /// Returns the value of a conversion that only lowers the precision of times, or else the expression itself.
+    pub(super) fn before_rounding<'e>(&self, expr: &'e Expr) -> &'e Expr {
+        let Expr::Cast(cast) = expr else { return expr };
+        let target = cast.field.data_type();
+        let rounds = types::finest_unit(target).is_some()
+            && self.type_of(&cast.expr).is_ok_and(|found| types::are_alike(&found, target));
+        if rounds { &cast.expr } else { expr }
     }
 
     /// Converts values to the type in which they meet, and returns that.
-    pub(super) fn unify(&self, mut values: Vec<&mut Expr>) -> Planned<DataType> {
-        let typed = values.iter().map(|value| self.typed(value)).collect::<Planned<Vec<_>>>()?;
+    pub(super) fn unify(&self, mut values: Vec<&mut Expr>) -> PlanResult<DataType> {
+        let typed = values.iter().map(|value| self.typed(value)).collect::<PlanResult<Vec<_>>>()?;
         let common = common_type(&typed).map_err(|problem| {
             problem.at(values.iter().rev().find_map(|value| position_of(value)))
         })?;
@@ -190,13 +202,13 @@ pub fn among(ids: &[Id], needed: &BTreeSet<Id>) -> Vec<Id> {
 }
 
 /// Replaces the columns of `schema` with their values.
-pub fn resolve(expr: &Expr, schema: &DFSchema, values: &[Expr]) -> Planned<Expr> {
+pub fn resolve(expr: &Expr, schema: &DFSchema, values: &[Expr]) -> PlanResult<Expr> {
     substitute(expr, &|column| Ok(values[schema.index_of_column(column)?].clone()))
 }
 
-pub fn substitute(expr: &Expr, value_of: &dyn Fn(&Column) -> Planned<Expr>) -> Planned<Expr> {
+pub fn substitute(expr: &Expr, value_of: &dyn Fn(&Column) -> PlanResult<Expr>) -> PlanResult<Expr> {
     let mut size = 0;
-    let mut replace = |column: Column| -> Planned<Expr> {
+    let mut replace = |column: Column| -> PlanResult<Expr> {
         let value = value_of(&column)?.unalias();
         size += measure(&value).operations;
         if size > MAX_OPERATIONS {
@@ -223,6 +235,7 @@ pub fn substitute(expr: &Expr, value_of: &dyn Fn(&Column) -> Planned<Expr>) -> P
     Ok(result.data)
 }
 
+/// The size of an expression.
 #[derive(Default)]
 struct Size {
     operations: usize,

@@ -1,21 +1,19 @@
-//! The second pass: compiles a relation for the step that reads it, and says on what the state of that step depends.
+//! The second pass: compiles a relation for the step that reads it.
 
 use super::columns::{Id, arguments_of, id_of, ids_in};
-use super::{Planner, Relation, Step};
+use super::reader::{Reader, Use};
+use super::{Planner, Relation, Step, Traits};
 use crate::calc::Program;
 use crate::calc::compile::{Compiler, move_last_uses};
 use crate::functions::time::CLOCKS;
-use crate::operators::calc::{Calc, EventTime};
-use crate::operators::slots::Slots;
-use crate::operators::stateful::Timing;
+use crate::operators::calc::{Calc, EventTime, FineTimes, Repeats};
 use crate::plan::{Flow, Node};
-use crate::problem::{Planned, refuse};
+use crate::problem::{PlanResult, refuse};
 use crate::row::types;
 use datafusion_common::Column;
 use datafusion_common::tree_node::TreeNode;
 use datafusion_expr::Expr;
 use std::collections::BTreeSet;
-use tidegate::operator::StateParameters;
 
 /// The input of a step: its key, then other values.
 #[derive(Default)]
@@ -23,8 +21,8 @@ pub struct Wanted {
     pub keys: Vec<Expr>,
     pub values: Vec<Expr>,
     pub time: Option<Time>,
-    /// Describes the step, if it stores the rows.
-    pub reader: Option<String>,
+    pub reader: Reader,
+    pub fine_times: Option<FineTimes>,
 }
 
 /// The time by which a step holds its rows.
@@ -50,28 +48,52 @@ impl Time {
 pub struct Demand {
     pub uid: String,
     pub needed: BTreeSet<Id>,
-    /// Describes the step that gets its changes, if it makes any.
-    pub reader: Option<String>,
+    /// Those of its columns that the filters after it read.
+    pub filtered: BTreeSet<Id>,
+    pub has_filters: bool,
+    /// The one that gets its changes, if it makes any.
+    pub reader: Option<Reader>,
+}
+
+impl Demand {
+    /// Returns `true` if a later step sums or ranks its changing rows.
+    pub fn is_counted(&self) -> bool {
+        self.reader.as_ref().is_some_and(|reader| reader.counts)
+    }
+
+    /// Returns `true` if all its rows go to a table with the same key, which needs no old versions.
+    pub fn forwards_upserts(&self) -> bool {
+        let is_upsert = |reader: &Reader| reader.usage == Use::WritesUpserts;
+        self.reader.as_ref().is_some_and(is_upsert) && !self.has_filters
+    }
 }
 
 /// An operator, and the columns of its rows.
 pub type Compiled = (Node, Vec<Id>);
 
 impl Planner<'_> {
-    pub(super) fn flow(&mut self, relation: Relation, wanted: Wanted) -> Planned<Flow> {
+    pub(super) fn flow(&mut self, relation: Relation, wanted: Wanted) -> PlanResult<Flow> {
         let Relation { uid, step, filters, traits, .. } = relation;
-        let mut outputs = [&wanted.keys[..], &wanted.values].concat();
-        let time = wanted.time.map(|Time { value, offset, lag }| {
+        let Wanted { keys, values, time, reader, fine_times } = wanted;
+
+        let mut outputs = [&keys[..], &values].concat();
+        let time = time.map(|Time { value, offset, lag }| {
             let name = self.name_of(&value);
             EventTime { column: position_or_push(&mut outputs, value), offset, lag, name }
         });
-        if traits.changes && wanted.reader.is_some() {
-            filters.iter().chain(&outputs).try_for_each(check_repeatable)?;
+        if traits.changes {
+            let stored = if reader.usage == Use::Stores { &outputs } else { &keys };
+            filters.iter().chain(stored).try_for_each(check_repeatable)?;
         }
 
-        let reader = traits.changes.then(|| wanted.reader.unwrap_or("the result".to_owned()));
-        let demand =
-            Demand { uid: uid.clone(), needed: ids_in(filters.iter().chain(&outputs)), reader };
+        let demand = Demand {
+            uid,
+            needed: ids_in(filters.iter().chain(&outputs)),
+            filtered: ids_in(&filters),
+            has_filters: !filters.is_empty(),
+            reader: traits.changes.then_some(reader),
+        };
+        let repeats = self.repeats(&step, &traits, &demand);
         let (node, layout) = match *step {
             Step::Scan(table, ids) => self.compile_scan(&table, &ids, &demand),
             Step::Values(rows, ids) => (Node::Values(rows), ids),
@@ -82,8 +104,28 @@ impl Planner<'_> {
             Step::Join(step) => self.compile_join(step, &demand)?,
         };
 
-        let calc = self.calc(&layout, &filters, &outputs, wanted.keys.len(), time)?;
-        Ok(Flow { uid, node: Box::new(node), calc })
+        let mut calc = self.calc(&layout, &filters, &outputs, keys.len(), time)?;
+        calc.repeats = repeats;
+        calc.fine_times = fine_times;
+        if traits.changes && traits.has_halves {
+            calc.doubt_failures();
+        }
+        Ok(Flow { uid: demand.uid, node: Box::new(node), calc })
+    }
+
+    /// Decides whether the reader of a step needs the updates that change none of its columns.
+    fn repeats(&self, step: &Step, traits: &Traits, demand: &Demand) -> Repeats {
+        let Some(reader) = &demand.reader else { return Repeats::Drop };
+        let has_time_to_live = self.settings.time_to_live.is_some();
+
+        let is_table = matches!(step, Step::Top(top) if top.selection.replaces);
+        let guesses =
+            is_table && (demand.forwards_upserts() || reader.has_key_of_step() && has_time_to_live);
+        let renews = has_time_to_live
+            && reader.usage == Use::Stores
+            && !(traits.is_permanent && reader.counts);
+
+        if guesses || renews { Repeats::Keep } else { Repeats::DropIfKnown }
     }
 
     pub(super) fn calc(
@@ -93,13 +135,13 @@ impl Planner<'_> {
         outputs: &[Expr],
         keys: usize,
         time: Option<EventTime>,
-    ) -> Planned<Calc> {
+    ) -> PlanResult<Calc> {
         let columns = outputs
             .iter()
             .map(|output| Ok(types::column(&self.name_of(output), self.type_of(output)?)));
         Ok(Calc::new(
             self.program(layout, filters, outputs)?,
-            columns.collect::<Planned<_>>()?,
+            columns.collect::<PlanResult<_>>()?,
             keys,
             time,
         ))
@@ -110,7 +152,7 @@ impl Planner<'_> {
         layout: &[Id],
         filters: &[Expr],
         outputs: &[Expr],
-    ) -> Planned<Program> {
+    ) -> PlanResult<Program> {
         let find = |column: &Column| {
             let id = id_of(column);
             (
@@ -134,89 +176,15 @@ impl Planner<'_> {
             filters: filters
                 .iter()
                 .map(|filter| compiler().filter(filter, self.name_of(filter)))
-                .collect::<Planned<_>>()?,
+                .collect::<PlanResult<_>>()?,
             outputs: outputs
                 .iter()
                 .map(|output| compiler().output(output, self.name_of(output)))
-                .collect::<Planned<_>>()?,
+                .collect::<PlanResult<_>>()?,
         };
         move_last_uses(&mut program.outputs);
         Ok(program)
     }
-
-    /// Returns the parameters that all steps with state have. `side` tells the inputs of a join apart.
-    pub(super) fn input_parameters(
-        &self,
-        demand: &Demand,
-        side: &str,
-        input: &Relation,
-        wanted: &mut Wanted,
-    ) -> Planned<StateParameters> {
-        let key = format!("({})", self.names_of(&wanted.keys));
-        let condition = format!("({})", self.names_of(&input.filters));
-        let kind = if input.traits.changes { "changes" } else { "new rows" };
-        let mut parameters = StateParameters::default()
-            .auxiliary()
-            .fixed(&format!("{side}key"), &key)
-            .fixed(&format!("{side}input"), kind);
-
-        for value in &wanted.keys {
-            parameters = parameters.fixed(
-                &format!("type of {side}key {}", self.name_of(value)),
-                types::name(&self.type_of(value)?),
-            );
-        }
-        if let Some(time) = &wanted.time {
-            parameters = parameters.fixed(&format!("{side}event time"), self.name_of(&time.value));
-        }
-
-        // With another condition, a step would be asked to take back rows that it never got. And of several steps with one
-        // name, only their inputs tell which is which.
-        let name = demand.uid.rsplit_once('#').map_or(&*demand.uid, |(name, _)| name);
-        let is_namesake = self.uids.get(name) > Some(&1);
-        let may_change = !input.traits.changes && !is_namesake;
-        parameters =
-            parameters.changeable(&format!("{side}WHERE"), &condition, move |_| may_change);
-        let may_move = side.is_empty() && !is_namesake;
-        parameters =
-            parameters.changeable(&format!("{side}table"), &input.traits.tables, move |_| may_move);
-
-        // A new reader would get updates of rows that it has never seen.
-        if let Some(reader) = &demand.reader {
-            parameters = parameters.fixed("reader", reader);
-        }
-        wanted.reader = Some(format!("'{}' by {key} where {condition}", demand.uid));
-        Ok(parameters)
-    }
-
-    /// Returns the slots for the columns that a step stores. A column may be new, unless it is `required`.
-    pub(super) fn stored(
-        &self,
-        demand: &Demand,
-        ids: &[Id],
-        required: &BTreeSet<Id>,
-        side: &str,
-    ) -> (Slots, StateParameters) {
-        let quoted = |id: &Id| format!("`{}`", self.columns[*id].name);
-        let required = Vec::from_iter(ids.iter().filter(|id| required.contains(id)).map(quoted));
-        let list = format!("({})", Vec::from_iter(ids.iter().map(quoted)).join(", "));
-        let has_required = move |saved: &str| required.iter().all(|name| saved.contains(name));
-
-        let mut parameters =
-            StateParameters::default().changeable(&format!("stored {side}row"), list, has_required);
-        for column in ids.iter().map(|id| &self.columns[*id]) {
-            parameters = parameters
-                .fixed(&format!("type of {}", column.name), types::name(&column.data_type));
-        }
-        (
-            Slots::new(&demand.uid, ids.iter().map(|id| self.columns[*id].name.clone()).collect()),
-            parameters,
-        )
-    }
-}
-
-pub fn of_kind(kind: &str, timing: Timing) -> StateParameters {
-    StateParameters::of_kind(&format!("{kind} {timing}"))
 }
 
 pub fn position_or_push<T: PartialEq>(list: &mut Vec<T>, item: T) -> usize {
@@ -226,12 +194,17 @@ pub fn position_or_push<T: PartialEq>(list: &mut Vec<T>, item: T) -> usize {
     })
 }
 
+/// Returns the first function of the clock that an expression calls.
+pub fn clock_in(expr: &Expr) -> Option<&'static str> {
+    let calls =
+        |clock: &str| expr.exists(|part| Ok(arguments_of(part, clock).is_some())).unwrap_or(false);
+    CLOCKS.into_iter().find(|clock| calls(clock))
+}
+
 /// The old version of a row is computed again when it changes, and must come out the same.
-pub fn check_repeatable(expr: &Expr) -> Planned {
-    for clock in CLOCKS {
-        if expr.exists(|part| Ok(arguments_of(part, clock).is_some()))? {
-            refuse!(near: clock, "{} can't be used on rows that change, except in the final SELECT; use a time from the data", clock.to_uppercase());
-        }
+pub fn check_repeatable(expr: &Expr) -> PlanResult {
+    if let Some(clock) = clock_in(expr) {
+        refuse!(near: clock, "{} can't be used on rows that change, except for a column of the final SELECT that isn't a key; use a time from the data", clock.to_uppercase());
     }
     Ok(())
 }

@@ -3,30 +3,35 @@
 use super::columns::{
     Id, Role, among, arguments_of, conjuncts, ids_in, references, resolve, with_offset,
 };
-use super::flow::{Compiled, Demand, Time, Wanted, check_repeatable, of_kind};
-use super::{Planner, Relation, Step};
+use super::edits::{Memory, of_kind};
+use super::flow::{Compiled, Demand, Time, Wanted, check_repeatable};
+use super::{Planner, Relation, Step, Traits};
 use crate::functions::markers::AS_OF;
 use crate::operators::as_of::AsOf;
-use crate::operators::join::Join;
-use crate::operators::pairing::Pairing;
+use crate::operators::join::{Bounds, Join};
+use crate::operators::pairing::{Pairing, Side};
+use crate::operators::slots::Slots;
 use crate::operators::stateful::{Stateful, Timing};
 use crate::operators::windows::Window;
-use crate::plan::Node;
-use crate::problem::{Planned, refuse};
+use crate::plan::{Flow, Node};
+use crate::problem::{PlanResult, refuse};
 use datafusion_common::JoinType;
 use datafusion_expr::{BinaryExpr, Expr, Operator, logical_plan};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use tidegate::operator::StateParameters;
 
+/// A join of any kind.
 pub struct JoinStep {
-    pub sides: [Side; 2],
+    pub sides: [JoinInput; 2],
     /// Conditions over the columns of both sides. Keys are taken out of them.
     pub conditions: Vec<Expr>,
     pub method: Method,
     pub timing: Timing,
 }
 
-pub struct Side {
+/// One side of a join.
+pub struct JoinInput {
     pub input: Relation,
     pub columns: Vec<Id>,
     pub keys: Vec<Expr>,
@@ -35,15 +40,14 @@ pub struct Side {
     pub is_outer: bool,
 }
 
+/// The way in which a row finds its partners.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Method {
-    /// Both sides are stored. These are the least and the most by which the right row may be later than the left one.
-    Symmetric(Option<[i64; 2]>),
+    /// Both sides are stored.
+    Symmetric(Option<Bounds>),
     AsOf,
     Lookup,
 }
-
-const SIDES: [&str; 2] = ["left", "right"];
 
 /// The conditions of a join, by the place at which they apply.
 #[derive(Default)]
@@ -55,7 +59,7 @@ struct Placed {
 }
 
 fn place(node: &logical_plan::Join, filters: Vec<Expr>, is_outer: [bool; 2]) -> Placed {
-    let mut on = Vec::from_iter(node.filter.iter().flat_map(conjuncts));
+    let mut on: Vec<_> = node.filter.iter().flat_map(conjuncts).collect();
     let marker = on.extract_if(.., |condition| arguments_of(condition, AS_OF).is_some()).next();
     let mut placed = Placed {
         as_of: marker.and_then(|marker| Some(arguments_of(&marker, AS_OF)?[0].clone())),
@@ -63,12 +67,13 @@ fn place(node: &logical_plan::Join, filters: Vec<Expr>, is_outer: [bool; 2]) -> 
     };
 
     // A filter below a table with versions would let an older version match.
-    let movable = if placed.as_of.is_some() { 1 } else { 2 };
+    let movable = if placed.as_of.is_some() { &[Side::Left][..] } else { &Side::BOTH };
+    let inputs = [&node.left, &node.right];
     let side_of = |condition: &Expr| {
         let columns = condition.column_refs();
-        [&node.left, &node.right][..movable]
-            .iter()
-            .position(|side| columns.iter().all(|column| side.schema().has_column(column)))
+        let has_all =
+            |side: &Side| columns.iter().all(|column| inputs[*side].schema().has_column(column));
+        movable.iter().copied().find(has_all)
     };
 
     for condition in on {
@@ -79,7 +84,7 @@ fn place(node: &logical_plan::Join, filters: Vec<Expr>, is_outer: [bool; 2]) -> 
     }
     for condition in filters {
         match side_of(&condition) {
-            Some(side) if !is_outer[1 - side] => placed.below[side].push(condition),
+            Some(side) if !is_outer[side.other()] => placed.below[side].push(condition),
             _ if is_outer == [false; 2] => placed.within.push(condition),
             _ => placed.above.push(condition),
         }
@@ -92,7 +97,7 @@ impl Planner<'_> {
         &mut self,
         node: &logical_plan::Join,
         filters: Vec<Expr>,
-    ) -> Planned<Relation> {
+    ) -> PlanResult<Relation> {
         let is_outer = match node.join_type {
             JoinType::Inner => [false, false],
             // The planner takes such a column from the side whose name sorts first, even if that side has no row.
@@ -114,13 +119,16 @@ impl Planner<'_> {
         let right = self.lower(&node.right, right)?;
 
         let as_of = as_of.map(|time| left.bind(&time, &node.left)).transpose()?;
-        let sides = [self.side(left, 0, is_outer[0])?, self.side(right, 1, is_outer[1])?];
-        let outputs = [&sides[0].columns[..], &sides[1].columns].concat();
+        let sides = [
+            self.join_input(left, Side::Left, is_outer)?,
+            self.join_input(right, Side::Right, is_outer)?,
+        ];
+        let outputs = [&sides[Side::Left].columns[..], &sides[Side::Right].columns].concat();
         let bind = |conditions: &[Expr]| {
             conditions
                 .iter()
                 .map(|expr| resolve(expr, &node.schema, &references(&outputs)))
-                .collect::<Planned<Vec<_>>>()
+                .collect::<PlanResult<Vec<_>>>()
         };
 
         let mut step = JoinStep {
@@ -136,16 +144,7 @@ impl Planner<'_> {
             None => self.join_streams(&mut step)?,
         }
 
-        let mut traits = step.sides[0].input.traits.and(&step.sides[1].input.traits);
-        let is_endless =
-            matches!((step.method, step.timing), (Method::Symmetric(_), Timing::AtOnce { .. }));
-        traits.changes |= is_endless && is_outer.contains(&true);
-        if is_endless && !traits.is_bounded && self.settings.time_to_live.is_none() {
-            self.warnings.push(format!(
-                "this join keeps all rows of {}; set 'table.exec.state.ttl' to limit that",
-                traits.tables
-            ));
-        }
+        let traits = self.join_traits(&step);
 
         // An inner join leaves its conditions to the next step, which checks them in batches.
         let filters =
@@ -156,12 +155,38 @@ impl Planner<'_> {
         })
     }
 
-    fn side(&mut self, input: Relation, index: usize, is_outer: bool) -> Planned<Side> {
+    fn join_input(
+        &mut self,
+        input: Relation,
+        side: Side,
+        is_outer: [bool; 2],
+    ) -> PlanResult<JoinInput> {
         let columns = self.pass_on(&input.outputs, |role| role)?;
         for id in &columns {
-            self.columns[*id].name.insert_str(0, &format!("{}.", SIDES[index]));
+            self.columns[*id].name.insert_str(0, &format!("{}.", side.name()));
         }
-        Ok(Side { input, columns, keys: Vec::new(), time: None, is_outer })
+        Ok(JoinInput { input, columns, keys: Vec::new(), time: None, is_outer: is_outer[side] })
+    }
+
+    fn join_traits(&mut self, step: &JoinStep) -> Traits {
+        let [left, right] = &step.sides;
+        let mut traits = left.input.traits.and(&right.input.traits);
+
+        // A pair is forgotten with either of its rows, but a row without a partner only with itself.
+        let is_permanent = |side: &JoinInput| side.input.traits.is_permanent;
+        traits.is_permanent = step.sides.iter().all(is_permanent)
+            || step.sides.iter().any(|side| side.is_outer && is_permanent(side));
+
+        let is_endless =
+            matches!((step.method, step.timing), (Method::Symmetric(_), Timing::AtOnce { .. }));
+        traits.changes |= is_endless && (left.is_outer || right.is_outer);
+        if is_endless && !traits.is_bounded && self.settings.time_to_live.is_none() {
+            self.warnings.push(format!(
+                "this join keeps all rows of {}; set 'table.exec.state.ttl' to limit that",
+                traits.tables
+            ));
+        }
+        traits
     }
 
     /// Takes the equalities between the sides as keys, if `is_key` accepts their right part.
@@ -169,7 +194,7 @@ impl Planner<'_> {
         &self,
         step: &mut JoinStep,
         is_key: impl Fn(&Expr) -> bool,
-    ) -> Planned<Vec<Expr>> {
+    ) -> PlanResult<Vec<Expr>> {
         let mut pairs = Vec::new();
         for condition in std::mem::take(&mut step.conditions) {
             match step.comparison(&condition) {
@@ -192,7 +217,7 @@ impl Planner<'_> {
         Ok(as_written)
     }
 
-    fn join_streams(&mut self, step: &mut JoinStep) -> Planned {
+    fn join_streams(&mut self, step: &mut JoinStep) -> PlanResult {
         let interval = self.find_interval(step);
         self.find_keys(step, |_| true)?;
         let window = self.common_window(step);
@@ -209,9 +234,11 @@ impl Planner<'_> {
         } else if let Some(Interval { times, lags, bounds }) = interval {
             step.timing = Timing::InEventTime { time_to_live: None };
             step.method = Method::Symmetric(Some(bounds));
-            for (index, kept) in Join::kept_for(bounds).into_iter().enumerate() {
-                step.sides[index].time = Some(Time::of(&self.sources(&times)[index], lags[index]));
-                self.columns[times[index]].role = Role::EventTime { lag: kept.max(0) };
+            for side in Side::BOTH {
+                let time = self.sources(&[times[side]]).remove(0);
+                step.sides[side].time = Some(Time::of(&time, lags[side]));
+                self.columns[times[side]].role =
+                    Role::EventTime { lag: bounds.kept_for(side).max(0) };
             }
         }
         self.forget_optional_times(step);
@@ -220,8 +247,8 @@ impl Planner<'_> {
 
     /// A time that may be `NULL` is no use to later steps.
     pub(super) fn forget_optional_times(&mut self, step: &JoinStep) {
-        for index in (0..2).filter(|index| step.sides[1 - index].is_outer) {
-            step.sides[index].columns.iter().for_each(|id| self.columns[*id].role = Role::Plain);
+        for side in Side::BOTH.into_iter().filter(|side| step.sides[side.other()].is_outer) {
+            step.sides[side].columns.iter().for_each(|id| self.columns[*id].role = Role::Plain);
         }
     }
 
@@ -246,34 +273,35 @@ impl Planner<'_> {
             return None;
         }
 
-        let limits = Vec::from_iter(step.conditions.iter().filter_map(|condition| {
-            let (left, operator, right) = step.comparison(condition)?;
-            let [(left, added), (right, subtracted)] = [left, right].map(with_offset);
-            let lags = [self.role_of(left).lag()?, self.role_of(right).lag()?];
-            Some((
-                [*ids_in([left]).first()?, *ids_in([right]).first()?],
-                lags,
-                operator,
-                added.checked_sub(subtracted)?,
-            ))
-        }));
-
-        limits.iter().find_map(|&(times, lags, ..)| {
-            let bounds_by = |operators: [Operator; 3]| {
-                limits
-                    .iter()
-                    .filter(move |(other, _, operator, _)| {
-                        *other == times && operators.contains(operator)
-                    })
-                    .map(|(.., bound)| *bound)
+        let limits: Vec<Limit> =
+            step.conditions.iter().filter_map(|condition| self.limit_in(step, condition)).collect();
+        limits.iter().find_map(|&Limit { times, lags, .. }| {
+            let distances = |operators: [Operator; 3]| {
+                let is_meant = move |limit: &&Limit| {
+                    limit.times == times && operators.contains(&limit.operator)
+                };
+                limits.iter().filter(is_meant).map(|limit| limit.distance)
             };
-            let lower = bounds_by([Operator::Lt, Operator::LtEq, Operator::Eq]).max()?;
-            let upper = bounds_by([Operator::Gt, Operator::GtEq, Operator::Eq]).min()?;
-            Some(Interval { times, lags, bounds: [lower, upper] })
+            let lower = distances([Operator::Lt, Operator::LtEq, Operator::Eq]).max()?;
+            let upper = distances([Operator::Gt, Operator::GtEq, Operator::Eq]).min()?;
+            Some(Interval { times, lags, bounds: Bounds { lower, upper } })
         })
     }
 
-    pub(super) fn compile_join(&mut self, step: JoinStep, demand: &Demand) -> Planned<Compiled> {
+    fn limit_in(&self, step: &JoinStep, condition: &Expr) -> Option<Limit> {
+        let (left, operator, right) = step.comparison(condition)?;
+        let (left, added) = with_offset(left);
+        let (right, subtracted) = with_offset(right);
+
+        Some(Limit {
+            lags: [self.role_of(left).lag()?, self.role_of(right).lag()?],
+            times: [*ids_in([left]).first()?, *ids_in([right]).first()?],
+            operator,
+            distance: added.checked_sub(subtracted)?,
+        })
+    }
+
+    pub(super) fn compile_join(&mut self, step: JoinStep, demand: &Demand) -> PlanResult<Compiled> {
         let required = ids_in(&step.conditions);
         let needed: BTreeSet<Id> = &demand.needed | &required;
         let columns = step.sides.each_ref().map(|side| among(&side.columns, &needed));
@@ -285,7 +313,7 @@ impl Planner<'_> {
             own_conditions.iter().try_for_each(check_repeatable)?;
         }
         let pairing = Pairing {
-            keys: step.sides[0].keys.len(),
+            keys: step.sides[Side::Left].keys.len(),
             widths: columns.each_ref().map(Vec::len),
             is_outer,
             condition: Arc::new(self.program(&layout, own_conditions, &references(&layout))?),
@@ -294,48 +322,79 @@ impl Planner<'_> {
             return Ok((self.compile_lookup(step.sides, &columns, pairing)?, layout));
         }
 
-        let mut parameters = of_kind(&step.kind(), step.timing)
+        let (sources, memory) = step.memory();
+        let parameters = of_kind(&step.kind(), step.timing)
+            .and(self.step_parameters(demand, &sources, memory))
             .fixed("ON", format_args!("({})", self.names_of(own_conditions)));
-        let mut compile_side = |side: Side, index: usize| -> Planned<_> {
-            let name = format!("{} ", SIDES[index]);
-            let mut wanted = Wanted {
-                keys: side.keys,
-                values: self.sources(&columns[index]),
-                time: side.time,
-                reader: None,
-            };
-            let (slots, stored) = self.stored(demand, &columns[index], &required, &name);
-            parameters = parameters.clone().and(stored).and(self.input_parameters(
-                demand,
-                &name,
-                &side.input,
-                &mut wanted,
-            )?);
-            Ok((self.flow(side.input, wanted)?, slots))
-        };
 
         let [left, right] = step.sides;
-        let (left, left_slots) = compile_side(left, 0)?;
-        let (right, right_slots) = compile_side(right, 1)?;
-        let slots = [left_slots, right_slots];
+        let left = self.compile_input(left, Side::Left, &columns, &required, demand)?;
+        let right = self.compile_input(right, Side::Right, &columns, &required, demand)?;
+        let parameters = parameters.and(left.parameters).and(right.parameters);
+        let slots = [left.slots, right.slots];
+        let mut flows = [left.flow, right.flow];
+
         let node = match step.method {
-            Method::Symmetric(bounds) => Node::Join(
-                [left, right],
-                Stateful::new(Join { pairing, slots, bounds }, step.timing, parameters),
-            ),
-            _ => Node::AsOf(
-                [left, right],
-                Stateful::new(AsOf { pairing, slots }, step.timing, parameters),
-            ),
+            Method::Symmetric(bounds) => {
+                let never_expires = [left.never_expires, right.never_expires];
+                let join = Join { pairing, slots, bounds, never_expires };
+                Node::Join(flows, Stateful::new(join, step.timing, parameters))
+            }
+            _ => {
+                let mut as_of = Stateful::new(AsOf { pairing, slots }, step.timing, parameters);
+                as_of.context.awaits_table =
+                    as_of.context.emits_at_once() && self.await_table(&mut flows);
+                Node::AsOf(flows, as_of)
+            }
         };
         Ok((node, layout))
     }
+
+    fn compile_input(
+        &mut self,
+        JoinInput { input, keys, time, .. }: JoinInput,
+        side: Side,
+        columns: &[Vec<Id>; 2],
+        required: &BTreeSet<Id>,
+        demand: &Demand,
+    ) -> PlanResult<CompiledInput> {
+        let name = format!("{} ", side.name());
+        let mut wanted =
+            Wanted { keys, values: self.sources(&columns[side]), time, ..Wanted::default() };
+
+        let (slots, stored) = self.stored(demand, &columns[side], required, &name);
+        let compared = self.compared_in(&input, &wanted);
+        let parameters = stored
+            .and(self.input_parameters(demand, &name, &input, &mut wanted)?)
+            .and(self.precision_parameters(demand, &name, &compared, &mut wanted)?);
+
+        let never_expires =
+            input.traits.changes && self.must_keep(&input.traits, demand.is_counted());
+        Ok(CompiledInput { flow: self.flow(input, wanted)?, slots, parameters, never_expires })
+    }
 }
 
+/// One side of a join that stores it.
+struct CompiledInput {
+    flow: Flow,
+    slots: Slots,
+    parameters: StateParameters,
+    never_expires: bool,
+}
+
+/// A condition that compares two event times: `left + distance operator right`.
+struct Limit {
+    times: [Id; 2],
+    lags: [i64; 2],
+    operator: Operator,
+    distance: i64,
+}
+
+/// The event times of both sides, and the bounds of their distance.
 struct Interval {
     times: [Id; 2],
     lags: [i64; 2],
-    bounds: [i64; 2],
+    bounds: Bounds,
 }
 
 impl JoinStep {
@@ -344,15 +403,26 @@ impl JoinStep {
         let Expr::BinaryExpr(BinaryExpr { left, op, right }) = condition else { return None };
         let side_of = |part: &Expr| {
             let ids = ids_in([part]);
-            self.sides
-                .iter()
-                .position(|side| !ids.is_empty() && ids.iter().all(|id| side.columns.contains(id)))
+            let has_all = |side: &Side| ids.iter().all(|id| self.sides[*side].columns.contains(id));
+            Side::BOTH.into_iter().find(has_all).filter(|_| !ids.is_empty())
         };
 
         match (side_of(left)?, side_of(right)?) {
-            (0, 1) => Some((left, *op, right)),
-            (1, 0) => Some((right, op.swap()?, left)),
+            (Side::Left, Side::Right) => Some((left, *op, right)),
+            (Side::Right, Side::Left) => Some((right, op.swap()?, left)),
             _ => None,
+        }
+    }
+
+    /// Returns the tables whose past the join needs, and how much of it.
+    fn memory(&self) -> (Vec<String>, Memory) {
+        let [left, right] = self.sides.each_ref().map(|side| &side.input.traits);
+        match (self.method, self.timing) {
+            (Method::AsOf, _) => (right.sources.clone(), Memory::Everything),
+            (_, Timing::PerWindow | Timing::InEventTime { .. }) => {
+                (left.and(right).sources, Memory::Recent)
+            }
+            _ => (left.and(right).sources, Memory::Everything),
         }
     }
 
@@ -366,7 +436,9 @@ impl JoinStep {
 
         match self.method {
             Method::Symmetric(None) => kind.to_owned(),
-            Method::Symmetric(Some([lower, upper])) => format!("{kind} from {lower} to {upper} ms"),
+            Method::Symmetric(Some(Bounds { lower, upper })) => {
+                format!("{kind} from {lower} to {upper} ms")
+            }
             Method::AsOf | Method::Lookup => format!("{kind} AS OF"),
         }
     }

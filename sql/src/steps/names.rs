@@ -14,7 +14,7 @@ const MAX_NAME_CHARS: usize = 400;
 
 impl Planner<'_> {
     pub(super) fn name_of(&self, expr: &Expr) -> String {
-        let name = self.full_name(expr);
+        let name = self.full_name(self.before_rounding(expr));
         if name.len() <= MAX_NAME_CHARS {
             name
         } else {
@@ -23,12 +23,12 @@ impl Planner<'_> {
     }
 
     pub(super) fn names_of(&self, exprs: &[Expr]) -> String {
-        Vec::from_iter(exprs.iter().map(|expr| self.name_of(expr))).join(", ")
+        exprs.iter().map(|expr| self.name_of(expr)).collect::<Vec<_>>().join(", ")
     }
 
     fn operand(&self, expr: &Expr) -> String {
         let name = self.name_of(expr);
-        match expr {
+        match self.before_rounding(expr) {
             Expr::Column(_) if !name.contains(' ') => name,
             Expr::Literal(..) | Expr::ScalarFunction(_) | Expr::Cast(_) | Expr::Case(_) => name,
             _ => format!("({name})"),
@@ -95,7 +95,10 @@ impl Planner<'_> {
         });
         let otherwise =
             case.else_expr.iter().map(|result| format!("ELSE {}", self.name_of(result)));
-        format!("CASE {} END", Vec::from_iter(subject.chain(branches).chain(otherwise)).join(" "))
+        format!(
+            "CASE {} END",
+            subject.chain(branches).chain(otherwise).collect::<Vec<_>>().join(" ")
+        )
     }
 }
 

@@ -1,12 +1,13 @@
 //! The last step of a query, which fits its rows to a table or to the answer.
 
-use super::columns::reference;
-use super::flow::Wanted;
-use super::top::Selection;
+use super::columns::{id_of, ids_in, reference, substitute};
+use super::flow::{Wanted, clock_in, position_or_push};
+use super::reader::{Reader, Use};
+use super::top::{Ordered, Selection};
 use super::{Planner, Query, Relation, Step};
 use crate::operators::stateful::Timing;
 use crate::plan::Answer;
-use crate::problem::{Planned, Problem, refuse};
+use crate::problem::{PlanResult, Problem, refuse};
 use crate::row::types;
 use crate::tables::{Accepts, Table};
 use arrow::datatypes::{Field, Fields};
@@ -14,8 +15,19 @@ use datafusion_common::ScalarValue;
 use datafusion_common::tree_node::TreeNode;
 use datafusion_expr::{Expr, LogicalPlan, lit};
 
+/// The form in which a program wants an answer.
+pub enum Wish<'a> {
+    FinalRows,
+    Changes,
+    /// Changes with a key: some columns of the query, and the fields that take them.
+    KeyedChanges {
+        columns: &'a [&'a str],
+        fields: &'a Fields,
+    },
+}
+
 impl Planner<'_> {
-    fn is_bounded(&self, query: &Query) -> Planned<bool> {
+    fn is_bounded(&self, query: &Query) -> PlanResult<bool> {
         let is_endless = query.exists(|node| match node {
             LogicalPlan::TableScan(scan) => {
                 Ok(!self.catalog.table(scan.table_name.table())?.table.is_bounded())
@@ -30,14 +42,14 @@ impl Planner<'_> {
         Ok(!is_endless)
     }
 
-    fn begin(&mut self, name: &str, query: &Query, wants_final: bool) -> Planned<Relation> {
+    fn begin(&mut self, name: &str, query: &Query, wants_final: bool) -> PlanResult<Relation> {
         self.scope = vec![name.to_owned()];
         self.is_final = self.is_bounded(query)? && (wants_final || self.settings.is_batch);
         self.lower(query, Vec::new())
     }
 
     /// Plans a query whose answer is printed. With checkpoints, the rows wait in state, so that a restart repeats or loses none.
-    pub fn print(&mut self, query: &Query, has_checkpoints: bool) -> Planned<Answer> {
+    pub fn print(&mut self, query: &Query, has_checkpoints: bool) -> PlanResult<Answer> {
         let mut relation = self.begin("query", query, true)?;
         let is_held = matches!(&*relation.step, Step::Top(top) if top.timing == Timing::AtEnd);
         if has_checkpoints && self.is_final && !is_held {
@@ -63,7 +75,10 @@ impl Planner<'_> {
             }
             _ => None,
         };
-        Ok(Answer { limit, ..self.answer(relation, Vec::new(), columns.into())? })
+        Ok(Answer {
+            limit,
+            ..self.answer(relation, Vec::new(), columns.into(), Reader::default())?
+        })
     }
 
     /// Plans a query for a Rust type. Fields take the columns with their names; those of a tuple take them in order.
@@ -71,33 +86,54 @@ impl Planner<'_> {
         &mut self,
         query: &Query,
         fields: &Fields,
-        wants_changes: bool,
-    ) -> Planned<Answer> {
-        let mut relation = self.begin("query", query, !wants_changes)?;
-        if relation.traits.changes && !wants_changes {
+        wish: &Wish<'_>,
+    ) -> PlanResult<Answer> {
+        let wants_final = matches!(wish, Wish::FinalRows);
+        let mut relation = self.begin("query", query, wants_final)?;
+        if relation.traits.changes && wants_final {
             refuse!(
-                "the rows of this query change; call .changes(..) instead of .query(..), or group by a window"
+                "the rows of this query change; call .changes_by(..) instead of .query(..), or group by a window"
             );
         }
 
-        let names = Vec::from_iter(query.schema().fields().iter().map(|field| field.name()));
-        let value_for = |field: &Field| {
-            let index =
-                names.iter().position(|name| *name == field.name()).or(field.name().parse().ok());
-            match index.and_then(|index| relation.outputs.get(index)) {
-                Some(value) => self.assigned(value, field),
-                None => Err(Problem::new(format_args!(
+        let names: Vec<_> = query.schema().fields().iter().map(|field| field.name()).collect();
+        let column_named = |name: &str| {
+            let index = names.iter().position(|known| *known == name).or(name.parse().ok());
+            index.and_then(|index| relation.outputs.get(index))
+        };
+
+        let mut values = Vec::new();
+        for field in fields {
+            let Some(value) = column_named(field.name()) else {
+                refuse!(
                     "the query has no column for the field '{}'; name one with AS",
                     field.name()
-                ))),
+                );
+            };
+            values.push(self.assigned(value, field)?);
+        }
+
+        let mut key = Vec::new();
+        if let Wish::KeyedChanges { columns, fields } = wish {
+            for (name, field) in columns.iter().zip(fields.iter()) {
+                let value =
+                    column_named(name).ok_or_else(|| Problem::unknown("column", name, &names))?;
+                key.push(self.assigned(value, field)?);
             }
-        };
-        relation.outputs = fields.iter().map(|field| value_for(field)).collect::<Planned<_>>()?;
-        self.answer(relation, Vec::new(), fields.clone())
+            if key.is_empty() && !self.is_identified_by(&relation, &[]) {
+                refuse!(
+                    "the answer may have several rows; name the columns of their key in .changes_by(..)"
+                );
+            }
+        }
+
+        relation.outputs = values;
+        let (relation, key) = self.in_order_of(relation, key, Ordered::Changes)?;
+        self.answer(relation, key, fields.clone(), Reader { counts: true, ..Reader::default() })
     }
 
     /// Plans `INSERT INTO table (named..) query`.
-    pub fn insert(&mut self, table: &Table, named: &[String], query: &Query) -> Planned<Answer> {
+    pub fn insert(&mut self, table: &Table, named: &[String], query: &Query) -> PlanResult<Answer> {
         let name = &table.name;
         let accepts = table.accepts().map_err(|problem| problem.near(name))?;
         let mut relation = self.begin(name, query, false)?;
@@ -115,36 +151,78 @@ impl Planner<'_> {
             refuse!(near: name, "the rows of this query change, and '{name}' only appends; {for_files}group by a window, or write to 'upsert-kafka' or 'jdbc' with a PRIMARY KEY");
         }
 
-        let key = if accepts == Accepts::Upserts { table.written_key() } else { Vec::new() };
-        let key_of = |relation: &Relation| {
-            Vec::from_iter(key.iter().map(|column| relation.outputs[*column].clone()))
+        let (key, ordered, usage) = match accepts {
+            Accepts::Upserts => (table.written_key(), Ordered::Upserts, Use::WritesUpserts),
+            Accepts::KeyedChanges => (table.written_key(), Ordered::Changes, Use::WritesByKey),
+            Accepts::NewRows | Accepts::Changes => (Vec::new(), Ordered::Changes, Use::Shows),
         };
-        if relation.traits.changes
-            && !key.is_empty()
-            && !self.is_identified_by(&relation, &key_of(&relation))
-        {
-            // A row and the one that replaces it may take different ways, and a late deletion must not remove the newer one.
-            let newest = Selection {
-                keys: key_of(&relation),
-                limit: Some(1),
-                prefers_newer: true,
-                ..Selection::default()
-            };
-            relation = self.top(relation, newest, "upserts")?;
-            relation.outputs.pop();
-        }
+        let key = key.iter().map(|column| relation.outputs[*column].clone()).collect();
+        let (relation, key) = self.in_order_of(relation, key, ordered)?;
 
-        let keys = key_of(&relation);
-        let mut answer = self.answer(relation, keys, columns.clone())?;
+        // A key with further columns can't be told from that of the step alone.
+        let read = ids_in(&key);
+        let is_key_of_step =
+            relation.traits.key.as_ref().is_some_and(|ids| read.iter().all(|id| ids.contains(id)));
+        let reader =
+            Reader { usage: if is_key_of_step { usage } else { Use::Shows }, ..Reader::default() };
+
+        let skipped = key.len();
+        let mut answer = self.answer(relation, key, columns.clone(), reader)?;
         let required = columns.iter().enumerate().filter(|(_, column)| !column.is_nullable());
         answer.flow.calc.required =
-            required.map(|(index, column)| (key.len() + index, column.name().clone())).collect();
+            required.map(|(index, column)| (skipped + index, column.name().clone())).collect();
         Ok(answer)
+    }
+
+    /// Makes all changes of a key come from one subtask, in their order. Returns the rows and the key after that.
+    ///
+    /// A row and the one that replaces it may take different ways, and a late deletion must not remove the newer one.
+    fn in_order_of(
+        &mut self,
+        mut relation: Relation,
+        key: Vec<Expr>,
+        ordered: Ordered,
+    ) -> PlanResult<(Relation, Vec<Expr>)> {
+        if !relation.traits.changes || key.is_empty() || self.is_identified_by(&relation, &key) {
+            return Ok((relation, key));
+        }
+
+        // The step must find the old version of each row, so the clock is read after it.
+        let results = std::mem::take(&mut relation.outputs);
+        let (with_clock, mut stored): (Vec<_>, Vec<_>) =
+            results.iter().cloned().partition(|value| clock_in(value).is_some());
+        for value in ids_in(&with_clock).into_iter().map(reference).chain(key.clone()) {
+            position_or_push(&mut stored, value);
+        }
+        relation.outputs = stored.clone();
+
+        let newest = Selection {
+            keys: key.clone(),
+            limit: Some(1),
+            prefers_newer: true,
+            orders_result: Some(ordered),
+            ..Selection::default()
+        };
+        let top = self.top(relation, newest, "upserts")?;
+
+        let passed_on = |value: &Expr| {
+            let position = stored.iter().position(|known| known == value)?;
+            Some(top.outputs[position].clone())
+        };
+        let above = |value: &Expr| match passed_on(value) {
+            Some(column) => Ok(column),
+            None => substitute(value, &|column| {
+                Ok(passed_on(&reference(id_of(column))).expect("it is stored"))
+            }),
+        };
+        let outputs = results.iter().map(above).collect::<PlanResult<_>>()?;
+        let key = key.iter().map(above).collect::<PlanResult<_>>()?;
+        Ok((Relation { outputs, ..top }, key))
     }
 
     fn is_identified_by(&self, relation: &Relation, keys: &[Expr]) -> bool {
         let is_among_keys = |id: &usize| {
-            keys.iter().any(|key| match key {
+            keys.iter().any(|key| match self.before_rounding(key) {
                 Expr::Cast(cast) if cast.field.data_type().is_integer() => {
                     *cast.expr == reference(*id)
                 }
@@ -159,8 +237,8 @@ impl Planner<'_> {
         columns: &Fields,
         named: &[String],
         values: &[Expr],
-    ) -> Planned<Vec<Expr>> {
-        let all = Vec::from_iter(columns.iter().map(|column| column.name().clone()));
+    ) -> PlanResult<Vec<Expr>> {
+        let all: Vec<_> = columns.iter().map(|column| column.name().clone()).collect();
         let named = if named.is_empty() { &all } else { named };
         if let Some(unknown) = named.iter().find(|name| !all.contains(name)) {
             return Err(Problem::unknown("column", unknown, &all));
@@ -184,7 +262,7 @@ impl Planner<'_> {
         columns.iter().map(|column| self.assigned(value_of(column), column)).collect()
     }
 
-    fn assigned(&self, value: &Expr, column: &Field) -> Planned<Expr> {
+    fn assigned(&self, value: &Expr, column: &Field) -> PlanResult<Expr> {
         let found = self.type_of(value)?;
         if !types::is_assignable(&found, column.data_type()) {
             let [found, expected] = [&found, column.data_type()].map(types::name);
@@ -197,15 +275,43 @@ impl Planner<'_> {
         self.converted(value, column.data_type())
     }
 
-    fn answer(&mut self, relation: Relation, keys: Vec<Expr>, columns: Fields) -> Planned<Answer> {
+    fn answer(
+        &mut self,
+        relation: Relation,
+        keys: Vec<Expr>,
+        columns: Fields,
+        mut reader: Reader,
+    ) -> PlanResult<Answer> {
         let traits = relation.traits.clone();
-        let wanted = Wanted { keys, values: relation.outputs.clone(), ..Wanted::default() };
+        let holds_deletions = traits.changes && traits.has_halves && !keys.is_empty();
+        reader.result = Some(self.describe_result(&keys, &relation.filters));
+
+        let wanted = Wanted { keys, values: relation.outputs.clone(), reader, ..Wanted::default() };
+        let mut flow = self.flow(relation, wanted)?;
+        flow.calc.is_last = true;
+
         Ok(Answer {
-            flow: self.flow(relation, wanted)?,
+            flow,
+            holds_deletions,
             columns,
             changes: traits.changes,
             is_bounded: traits.is_bounded,
             limit: None,
         })
+    }
+
+    /// Describes which rows reach the result, and under which key. Checkpoints contain this text.
+    fn describe_result(&self, keys: &[Expr], filters: &[Expr]) -> String {
+        let mut conditions: Vec<String> =
+            filters.iter().map(|filter| self.name_of(filter)).collect();
+        conditions.sort();
+
+        let key =
+            if keys.is_empty() { String::new() } else { format!("by ({}) ", self.names_of(keys)) };
+        if conditions.is_empty() {
+            format!("{key}without a condition")
+        } else {
+            format!("{key}where {}", conditions.join(" AND "))
+        }
     }
 }

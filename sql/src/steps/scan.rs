@@ -6,40 +6,44 @@ use super::{Planner, Relation, Step, Traits};
 use crate::catalog::CatalogTable;
 use crate::operators::calc::EventTime;
 use crate::plan::{Node, Plan, Scan};
-use crate::problem::Planned;
-use crate::row::types::TIMESTAMP;
+use crate::problem::PlanResult;
 use datafusion_common::Column;
 use datafusion_expr::Expr;
 use std::sync::Arc;
 
+/// A table that the job reads.
 pub struct Reading {
-    table: Arc<CatalogTable>,
+    pub table: Arc<CatalogTable>,
     /// The columns of its first reader.
     ids: Vec<Id>,
     /// The positions in `ids` of what its rows contain. Later readers only append to them.
     columns: Vec<usize>,
     readers: usize,
+    /// A join waits until the table has been read as far as it was there at the start.
+    pub is_awaited: bool,
 }
 
 impl Planner<'_> {
-    pub(super) fn scan(&mut self, name: &str) -> Planned<Relation> {
+    pub(super) fn scan(&mut self, name: &str) -> PlanResult<Relation> {
         let source = self.catalog.table(name)?.clone();
         let table = &source.table;
         table.check_readable().map_err(|problem| problem.near(name))?;
         self.tables.push(table.clone());
 
-        let mut ids =
-            Vec::from_iter(table.columns.iter().map(|field| {
-                self.add_column(field.name(), field.data_type().clone(), Role::Plain)
-            }));
+        let mut ids: Vec<_> = table
+            .columns
+            .iter()
+            .map(|field| self.add_column(field.name(), field.data_type().clone(), Role::Plain))
+            .collect();
         let mut outputs = source
             .values
             .iter()
             .map(|value| bind(value, &source, &ids))
-            .collect::<Planned<Vec<_>>>()?;
+            .collect::<PlanResult<Vec<_>>>()?;
         if let Some((time, stored)) = source.time.zip(time_position(&source)) {
             if stored == ids.len() {
-                ids.push(self.add_column(source.schema.field(time).name(), TIMESTAMP, Role::Plain));
+                let field = source.schema.field(time);
+                ids.push(self.add_column(field.name(), field.data_type().clone(), Role::Plain));
             }
             self.columns[ids[stored]].role = Role::EventTime { lag: 0 };
             outputs[time] = reference(ids[stored]);
@@ -48,16 +52,20 @@ impl Planner<'_> {
         let traits = Traits {
             is_bounded: table.is_bounded(),
             tables: format!("'{name}'"),
+            sources: vec![name.to_owned()],
             ..Traits::default()
         };
         let mut relation =
             Relation::new(name.to_owned(), Step::Scan(source.clone(), ids.clone()), &ids, traits);
         if table.reads_changes() {
-            let key = Vec::from_iter(table.key.iter().map(|column| ids[*column]));
+            let key: Vec<_> = table.key.iter().map(|column| ids[*column]).collect();
+            relation.traits.is_permanent = true;
             relation = self.latest(relation, &references(&key))?;
             let above = |column: &Column| Ok(relation.outputs[id_of(column) - ids[0]].clone());
-            outputs =
-                outputs.iter().map(|output| substitute(output, &above)).collect::<Planned<_>>()?;
+            outputs = outputs
+                .iter()
+                .map(|output| substitute(output, &above))
+                .collect::<PlanResult<_>>()?;
         }
         Ok(Relation { outputs, ..relation })
     }
@@ -76,6 +84,7 @@ impl Planner<'_> {
                 ids: ids.to_vec(),
                 columns,
                 readers: 0,
+                is_awaited: false,
             });
             self.readings.len() - 1
         });
@@ -89,31 +98,40 @@ impl Planner<'_> {
     }
 
     /// Completes a plan once all of its queries are compiled.
-    pub fn finish(self, plan: &mut Plan) -> Planned {
-        plan.scans =
-            self.readings.iter().map(|reading| self.source_of(reading)).collect::<Planned<_>>()?;
+    pub fn finish(self, plan: &mut Plan) -> PlanResult {
+        plan.scans = self
+            .readings
+            .iter()
+            .map(|reading| self.source_of(reading))
+            .collect::<PlanResult<_>>()?;
+
+        for scan in &plan.scans {
+            plan.warnings.extend(scan.table.doubts_about(&scan.columns));
+        }
         plan.warnings.extend(self.warnings);
         Ok(())
     }
 
-    fn source_of(&self, reading: &Reading) -> Planned<Scan> {
-        let Reading { table: source, ids, columns, readers } = reading;
+    fn source_of(&self, reading: &Reading) -> PlanResult<Scan> {
+        let Reading { table: source, ids, columns, readers, is_awaited } = reading;
         let mut scan = Scan {
             table: source.table.clone(),
             columns: columns.clone(),
             calc: None,
             readers: *readers,
+            is_awaited: *is_awaited,
         };
         let Some(time) = source.time else { return Ok(scan) };
 
-        let mut outputs = Vec::from_iter(columns.iter().map(|position| reference(ids[*position])));
+        let mut outputs: Vec<_> =
+            columns.iter().map(|position| reference(ids[*position])).collect();
         outputs[0] = bind(&source.values[time], source, ids)?;
         scan.columns.retain(|position| *position < source.table.columns.len());
         for id in ids_in(&outputs[..1]) {
             position_or_push(&mut scan.columns, id - ids[0]);
         }
 
-        let layout = Vec::from_iter(scan.columns.iter().map(|position| ids[*position]));
+        let layout: Vec<_> = scan.columns.iter().map(|position| ids[*position]).collect();
         let time = EventTime {
             column: 0,
             offset: 0,
@@ -126,7 +144,7 @@ impl Planner<'_> {
 }
 
 /// Rewrites an expression over the names of stored columns into one over their ids, which are consecutive.
-pub fn bind(value: &Expr, source: &CatalogTable, ids: &[Id]) -> Planned<Expr> {
+pub fn bind(value: &Expr, source: &CatalogTable, ids: &[Id]) -> PlanResult<Expr> {
     substitute(value, &|column| Ok(reference(ids[source.table.column(&column.name)?])))
 }
 

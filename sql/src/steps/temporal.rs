@@ -2,16 +2,16 @@
 
 use super::columns::{Id, Role, id_of, ids_in, reference, references, substitute};
 use super::flow::{Time, Wanted};
-use super::join::{JoinStep, Method, Side};
+use super::join::{JoinInput, JoinStep, Method};
 use super::{Planner, Relation, Step, scan};
 use crate::operators::calc::UNTIL_THE_END;
 use crate::operators::lookup::Lookup;
-use crate::operators::pairing::Pairing;
+use crate::operators::pairing::{Pairing, Side};
 use crate::operators::stateful::Timing;
-use crate::plan::Node;
-use crate::problem::{Planned, refuse};
-use crate::row::types::TIMESTAMP;
+use crate::plan::{Flow, Node};
+use crate::problem::{PlanResult, refuse};
 use crate::tables::lookup::LookupTable;
+use arrow::datatypes::DataType;
 use datafusion_common::Column;
 use datafusion_expr::{Expr, lit};
 
@@ -22,7 +22,7 @@ struct Versions {
 }
 
 impl Planner<'_> {
-    pub(super) fn join_versions(&mut self, step: &mut JoinStep, time: &Expr) -> Planned {
+    pub(super) fn join_versions(&mut self, step: &mut JoinStep, time: &Expr) -> PlanResult {
         let [left, right] = &step.sides;
         if left.input.traits.changes {
             refuse!(
@@ -56,7 +56,7 @@ impl Planner<'_> {
             }
         }
 
-        step.sides[1].columns.iter().for_each(|id| self.columns[*id].role = Role::Plain);
+        step.sides[Side::Right].columns.iter().for_each(|id| self.columns[*id].role = Role::Plain);
         Ok(())
     }
 
@@ -65,11 +65,13 @@ impl Planner<'_> {
         step: &mut JoinStep,
         time: &Expr,
         version_time: Option<Expr>,
-    ) -> Planned {
+    ) -> PlanResult {
         let [left, right] = &mut step.sides;
         let lag = match self.role_of(time).lag() {
             Some(lag) => lag,
-            None if left.input.traits.is_bounded && self.type_of(time)? == TIMESTAMP => {
+            None if left.input.traits.is_bounded
+                && matches!(self.type_of(time)?, DataType::Timestamp(..)) =>
+            {
                 UNTIL_THE_END
             }
             None => refuse!(
@@ -98,8 +100,8 @@ impl Planner<'_> {
     }
 
     /// Leaves out the step that keeps only the newest row of each key, because the join needs all of them.
-    fn unwrap_versions(&mut self, step: &mut JoinStep) -> Planned<Versions> {
-        let right = &mut step.sides[1];
+    fn unwrap_versions(&mut self, step: &mut JoinStep) -> PlanResult<Versions> {
+        let right = &mut step.sides[Side::Right];
 
         // A version that a view filters out still ends the one before it.
         let filters = std::mem::take(&mut right.input.filters);
@@ -144,12 +146,26 @@ impl Planner<'_> {
         })
     }
 
+    /// Makes the inputs of a join by the clock tell when its table has been read. Returns `false` if that can't be known.
+    pub(super) fn await_table(&mut self, [left, right]: &mut [Flow; 2]) -> bool {
+        let Node::Scan(index) = *right.node else { return false };
+        let reading = &mut self.readings[index];
+        if reading.table.table.is_of_program() {
+            return false;
+        }
+
+        reading.is_awaited = true;
+        *right.node = Node::AwaitedScan(index);
+        left.calc.begins_at_once = true;
+        true
+    }
+
     pub(super) fn compile_lookup(
         &mut self,
-        [left, right]: [Side; 2],
+        [left, right]: [JoinInput; 2],
         columns: &[Vec<Id>; 2],
         pairing: Pairing,
-    ) -> Planned<Node> {
+    ) -> PlanResult<Node> {
         let Step::Scan(source, ids) = &*right.input.step else {
             unreachable!("only a table is looked up")
         };
@@ -160,12 +176,13 @@ impl Planner<'_> {
             _ => Ok(column.clone().into()),
         };
         let over_stored = |exprs: &[Expr]| {
-            exprs.iter().map(|expr| substitute(expr, &stored)).collect::<Planned<Vec<_>>>()
+            exprs.iter().map(|expr| substitute(expr, &stored)).collect::<PlanResult<Vec<_>>>()
         };
 
         let filters = over_stored(&right.input.filters)?;
-        let outputs = over_stored(&[right.keys.clone(), self.sources(&columns[1])].concat())?;
-        let layout = Vec::from_iter(ids_in(filters.iter().chain(&outputs)));
+        let outputs =
+            over_stored(&[right.keys.clone(), self.sources(&columns[Side::Right])].concat())?;
+        let layout: Vec<_> = ids_in(filters.iter().chain(&outputs)).into_iter().collect();
 
         let mut keys = Vec::new();
         for key in &right.keys {
@@ -187,15 +204,18 @@ impl Planner<'_> {
             on_error: self.settings.on_error(),
             loaded: Default::default(),
         };
-        let wanted =
-            Wanted { keys: left.keys, values: self.sources(&columns[0]), ..Wanted::default() };
+        let wanted = Wanted {
+            keys: left.keys,
+            values: self.sources(&columns[Side::Left]),
+            ..Wanted::default()
+        };
         Ok(Node::Lookup(self.flow(left.input, wanted)?, Lookup::new(table, pairing)))
     }
 }
 
 fn versions_of_table(relation: &Relation) -> Option<Versions> {
     let Step::Scan(source, ids) = &*relation.step else { return None };
-    let key = Vec::from_iter(source.table.key.iter().map(|column| reference(ids[*column])));
+    let key: Vec<_> = source.table.key.iter().map(|column| reference(ids[*column])).collect();
     (!key.is_empty()).then(|| Versions {
         key,
         time: scan::time_position(source).map(|position| reference(ids[position])),

@@ -1,20 +1,24 @@
 //! Steps that keep some rows of each key: top N, deduplication, `ORDER BY`, `LIMIT`, and the present rows of a changing table.
 
 use super::columns::{Id, Role, among, reference};
-use super::flow::{Compiled, Demand, Time, Wanted, of_kind, position_or_push};
+use super::edits::{Memory, of_kind};
+use super::flow::{Compiled, Demand, Time, Wanted, position_or_push};
+use super::reader::Reader;
 use super::{Planner, Relation, Step};
-use crate::operators::latest::Latest;
+use crate::operators::latest::{Duty, Latest};
 use crate::operators::stateful::{Stateful, Timing};
 use crate::operators::top::{Order, Top};
 use crate::plan::Node;
-use crate::problem::{Planned, refuse};
+use crate::problem::{PlanResult, refuse};
 use arrow::datatypes::DataType;
 use datafusion_common::ScalarValue;
 use datafusion_expr::{
     BinaryExpr, Expr, Limit, LogicalPlan, Operator, SortExpr, lit, logical_plan,
 };
 use std::collections::BTreeSet;
+use tidegate::operator::StateParameters;
 
+/// The rows that a step keeps of each key.
 #[derive(Default)]
 pub struct Selection {
     pub keys: Vec<Expr>,
@@ -26,8 +30,19 @@ pub struct Selection {
     pub replaces: bool,
     /// The number of rows is a `LIMIT`, which must not start again after a time to live.
     pub is_permanent: bool,
+    /// Set if the step only brings the changes of a result into the order of its key.
+    pub orders_result: Option<Ordered>,
 }
 
+/// The kind of result whose changes a step orders.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Ordered {
+    Upserts,
+    /// Version 0.1.1 wrote these without such a step.
+    Changes,
+}
+
+/// A step with a [`Selection`].
 pub struct TopStep {
     pub input: Relation,
     pub selection: Selection,
@@ -38,7 +53,7 @@ pub struct TopStep {
 }
 
 impl Planner<'_> {
-    pub(super) fn latest(&mut self, table: Relation, keys: &[Expr]) -> Planned<Relation> {
+    pub(super) fn latest(&mut self, table: Relation, keys: &[Expr]) -> PlanResult<Relation> {
         let kind = format!("rows of {}", table.uid);
         self.top(
             table,
@@ -58,7 +73,7 @@ impl Planner<'_> {
         &mut self,
         node: &logical_plan::Window,
         conditions: &mut Vec<Expr>,
-    ) -> Planned<Relation> {
+    ) -> PlanResult<Relation> {
         let input = self.lower(&node.input, Vec::new())?;
         let [Expr::WindowFunction(call)] = &input.bind_all(&node.window_expr, &node.input)?[..]
         else {
@@ -86,7 +101,7 @@ impl Planner<'_> {
         )
     }
 
-    pub(super) fn limit(&mut self, node: &Limit) -> Planned<Relation> {
+    pub(super) fn limit(&mut self, node: &Limit) -> PlanResult<Relation> {
         let count = |value: &Expr| match value.as_literal() {
             Some(ScalarValue::Int64(Some(count @ 0..))) => Ok(*count as usize),
             _ => {
@@ -105,7 +120,7 @@ impl Planner<'_> {
         plan: &LogicalPlan,
         skipped: usize,
         limit: Option<usize>,
-    ) -> Planned<Relation> {
+    ) -> PlanResult<Relation> {
         let (input, order) = match plan {
             // It removes the columns that only the order needs.
             LogicalPlan::Projection(node) if matches!(*node.input, LogicalPlan::Sort(_)) => {
@@ -126,7 +141,7 @@ impl Planner<'_> {
         let order = order
             .iter()
             .map(|sort| Ok(sort.with_expr(rows.bind(&sort.expr, input)?)))
-            .collect::<Planned<_>>()?;
+            .collect::<PlanResult<_>>()?;
         let mut relation = self.top(
             rows,
             Selection { order, limit, is_permanent: true, ..Selection::default() },
@@ -147,7 +162,7 @@ impl Planner<'_> {
         input: Relation,
         mut selection: Selection,
         kind: &str,
-    ) -> Planned<Relation> {
+    ) -> PlanResult<Relation> {
         let (window, end) = self.window_in(&input, &selection.keys).unzip();
         selection.keys = self.in_stored_order(&selection.keys);
         let first_in_time = self.order_by_time(&input, &mut selection);
@@ -165,12 +180,13 @@ impl Planner<'_> {
         };
 
         let mut values = input.outputs.clone();
-        let order = Vec::from_iter(
-            selection.order.iter().map(|sort| position_or_push(&mut values, sort.expr.clone())),
-        );
-        let keys = Vec::from_iter(
-            selection.keys.iter().map(|key| position_or_push(&mut values, key.clone())),
-        );
+        let order: Vec<_> = selection
+            .order
+            .iter()
+            .map(|sort| position_or_push(&mut values, sort.expr.clone()))
+            .collect();
+        let keys: Vec<_> =
+            selection.keys.iter().map(|key| position_or_push(&mut values, key.clone())).collect();
         let columns = self.pass_on(&values, |role| {
             if keeps_first && window.is_none() { role } else { role.within(window) }
         })?;
@@ -211,45 +227,44 @@ impl Planner<'_> {
         }
     }
 
-    pub(super) fn compile_top(&mut self, step: TopStep, demand: &Demand) -> Planned<Compiled> {
-        let TopStep { input, selection, rank, timing, columns, time } = step;
-        let column_of = |sort: &SortExpr| {
-            columns.iter().copied().find(|id| self.columns[*id].source.as_ref() == Some(&sort.expr))
-        };
-        let sorted_by = Vec::from_iter(selection.order.iter().filter_map(column_of));
+    pub(super) fn compile_top(&mut self, step: TopStep, demand: &Demand) -> PlanResult<Compiled> {
+        let TopStep { input, selection, rank, mut timing, columns, time } = step;
         let mut layout = among(&columns, &demand.needed);
-
-        let mut order = Vec::new();
-        let mut described = Vec::new();
-        for (sort, id) in selection.order.iter().zip(&sorted_by) {
-            let part = Order {
-                column: position_or_push(&mut layout, *id),
-                ascends: sort.asc,
-                has_nulls_first: sort.nulls_first,
-            };
-            described.push(format!("{} {part}", self.name_of(&reference(*id))));
-            order.push(part);
-        }
-        described.extend(selection.prefers_newer.then(|| "newest first".to_owned()));
+        let (order, described) = self.order_of(&selection, &columns, &mut layout);
 
         let keys = selection.keys.len();
-        let retracts = input.traits.changes;
-        let limit = selection.limit.unwrap_or(usize::MAX);
-        let mut wanted =
-            Wanted { keys: selection.keys, values: self.sources(&layout), time, reader: None };
-        let (slots, stored) = self.stored(demand, &layout, &BTreeSet::new(), "");
+        let values = self.sources(&layout);
+        let is_key = values.iter().map(|value| selection.keys.contains(value)).collect();
+        let mut wanted = Wanted { keys: selection.keys.clone(), values, time, ..Wanted::default() };
+
+        let (slots, mut stored) = self.stored(demand, &layout, &BTreeSet::new(), "");
+        if selection.replaces && demand.forwards_upserts() {
+            stored = StateParameters::default();
+        }
+        let compared = self.compared_in(&input, &wanted);
         let parameters = of_kind("top N", timing)
+            .and(self.step_parameters(
+                demand,
+                &input.traits.sources,
+                selection.memory(timing, demand),
+            ))
             .and(self.input_parameters(demand, "", &input, &mut wanted)?)
+            .and(self.precision_parameters(demand, "", &compared, &mut wanted)?)
             .and(stored)
-            .fixed("order", format_args!("({})", described.join(", ")))
+            .fixed("order", format_args!("({described})"))
             .fixed("limit", selection.limit.map_or("none".to_owned(), |limit| limit.to_string()));
+
+        let retracts = input.traits.changes;
+        wanted.reader.counts |= retracts && selection.orders_result.is_none();
+        wanted.reader.is_new_order = selection.orders_result == Some(Ordered::Changes);
+        if timing.expires() && self.must_keep(&input.traits, wanted.reader.counts) {
+            timing = timing.without_expiry();
+        }
 
         let input = self.flow(input, wanted)?;
         if selection.replaces {
-            return Ok((
-                Node::Latest(input, Stateful::new(Latest { keys, slots }, timing, parameters)),
-                layout,
-            ));
+            let latest = Latest { keys, slots, duty: duty_for(demand), is_key };
+            return Ok((Node::Latest(input, Stateful::new(latest, timing, parameters)), layout));
         }
 
         let has_rank = demand.needed.contains(&rank);
@@ -258,12 +273,58 @@ impl Planner<'_> {
             keys,
             slots,
             order,
-            limit,
+            limit: selection.limit.unwrap_or(usize::MAX),
             prefers_newer: selection.prefers_newer,
             retracts,
             has_rank,
+            passes_deletions: selection.orders_result.is_some(),
         };
         Ok((Node::Top(input, Stateful::new(top, timing, parameters)), layout))
+    }
+
+    /// Returns the order of a step with its description, and adds the columns that it needs to `layout`.
+    fn order_of(
+        &self,
+        selection: &Selection,
+        columns: &[Id],
+        layout: &mut Vec<Id>,
+    ) -> (Vec<Order>, String) {
+        let mut order = Vec::new();
+        let mut described = Vec::new();
+
+        for sort in &selection.order {
+            let is_sorted = |id: &Id| self.columns[*id].source.as_ref() == Some(&sort.expr);
+            let Some(id) = columns.iter().copied().find(is_sorted) else { continue };
+
+            let column = position_or_push(layout, id);
+            let part = Order { column, ascends: sort.asc, has_nulls_first: sort.nulls_first };
+            described.push(format!("{} {part}", self.name_of(&reference(id))));
+            order.push(part);
+        }
+
+        described.extend(selection.prefers_newer.then(|| "newest first".to_owned()));
+        (order, described.join(", "))
+    }
+}
+
+impl Selection {
+    fn memory(&self, timing: Timing, demand: &Demand) -> Memory {
+        let is_copy = self.replaces && demand.reader.as_ref().is_some_and(Reader::has_key_of_step);
+        if self.orders_result.is_some() {
+            Memory::Nothing
+        } else if is_copy || timing == Timing::PerWindow {
+            Memory::Recent
+        } else {
+            Memory::Everything
+        }
+    }
+}
+
+fn duty_for(demand: &Demand) -> Duty {
+    match &demand.reader {
+        _ if demand.forwards_upserts() => Duty::Forwarding,
+        Some(reader) if reader.has_key_of_step() => Duty::VersionsByKey,
+        _ => Duty::ExactVersions,
     }
 }
 

@@ -4,18 +4,18 @@ use super::columns::{Id, Role, among};
 use super::flow::{Compiled, Demand, Wanted};
 use super::{Planner, Relation, Step, Traits};
 use crate::plan::Node;
-use crate::problem::Planned;
+use crate::problem::PlanResult;
 use crate::row::Row;
 use datafusion_expr::{Expr, Union};
 
 impl Planner<'_> {
-    pub(super) fn values(&mut self, rows: &[Vec<Expr>]) -> Planned<Relation> {
+    pub(super) fn values(&mut self, rows: &[Vec<Expr>]) -> PlanResult<Relation> {
         // The planner has added casts by its own rules.
         let as_written = |value: &Expr| {
             if let Expr::Cast(cast) = value { *cast.expr.clone() } else { value.clone() }
         };
-        let mut rows =
-            Vec::from_iter(rows.iter().map(|row| Vec::from_iter(row.iter().map(as_written))));
+        let mut rows: Vec<_> =
+            rows.iter().map(|row| row.iter().map(as_written).collect::<Vec<_>>()).collect();
 
         let mut ids = Vec::new();
         for index in 0..rows[0].len() {
@@ -31,12 +31,12 @@ impl Planner<'_> {
         Ok(Relation::new(self.uid("values"), Step::Values(computed, ids.clone()), &ids, traits))
     }
 
-    pub(super) fn union(&mut self, node: &Union) -> Planned<Relation> {
+    pub(super) fn union(&mut self, node: &Union) -> PlanResult<Relation> {
         let mut branches = node
             .inputs
             .iter()
             .map(|input| self.lower(input, Vec::new()))
-            .collect::<Planned<Vec<_>>>()?;
+            .collect::<PlanResult<Vec<_>>>()?;
 
         let mut ids = Vec::new();
         for index in 0..node.schema.fields().len() {
@@ -49,7 +49,7 @@ impl Planner<'_> {
                 .map(|value| self.role_of(value))
                 .reduce(common_role)
                 .unwrap_or(Role::Plain);
-            let mut names = Vec::from_iter(values.map(|value| self.name_of(value)));
+            let mut names: Vec<_> = values.map(|value| self.name_of(value)).collect();
             names.dedup();
             ids.push(self.add_column(names.join(" or "), data_type, role));
         }
@@ -65,7 +65,7 @@ impl Planner<'_> {
         branches: Vec<Relation>,
         ids: &[Id],
         demand: &Demand,
-    ) -> Planned<Compiled> {
+    ) -> PlanResult<Compiled> {
         let mut flows = Vec::new();
         for branch in branches {
             let values = ids
@@ -74,10 +74,9 @@ impl Planner<'_> {
                 .filter(|(id, _)| demand.needed.contains(id))
                 .map(|(_, value)| value.clone())
                 .collect();
-            let reader = demand
-                .reader
-                .as_ref()
-                .map(|reader| format!("{reader} after ({})", self.names_of(&branch.filters)));
+
+            let mut reader = demand.reader.clone().unwrap_or_default();
+            reader.description += &format!(" after ({})", self.names_of(&branch.filters));
             flows.push(self.flow(branch, Wanted { values, reader, ..Wanted::default() })?);
         }
         Ok((Node::Union(flows), among(ids, &demand.needed)))

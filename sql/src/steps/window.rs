@@ -8,7 +8,7 @@ use crate::functions::markers::WINDOW_BOUNDS;
 use crate::operators::calc::UNTIL_THE_END;
 use crate::operators::windows::{Shape, Window};
 use crate::plan::Node;
-use crate::problem::{Planned, refuse};
+use crate::problem::{PlanResult, refuse};
 use crate::row::types::{self, TIMESTAMP};
 use arrow::datatypes::DataType;
 use datafusion_expr::{Expr, Projection};
@@ -18,6 +18,7 @@ const MAX_OVERLAP: i64 = 100_000;
 /// The most windows for which a row may be copied.
 const MAX_COPIES: i64 = 2000;
 
+/// A step that adds the bounds of their windows to rows.
 pub struct WindowsStep {
     pub input: Relation,
     pub window: Window,
@@ -39,7 +40,7 @@ impl Planner<'_> {
         &mut self,
         node: &Projection,
         conditions: &[Expr],
-    ) -> Planned<Relation> {
+    ) -> PlanResult<Relation> {
         let (values, markers) = node.expr.split_at(node.expr.len() - WINDOW_BOUNDS.len());
         let mut input = self.lower(&node.input, Vec::new())?;
         let marker = input.bind(&markers[0], &node.input)?;
@@ -66,7 +67,7 @@ impl Planner<'_> {
         input: Relation,
         marker: &Expr,
         is_table: bool,
-    ) -> Planned<Relation> {
+    ) -> PlanResult<Relation> {
         let arguments = arguments_of(marker, WINDOW_BOUNDS[0]).unwrap_or_default();
         let [Expr::Literal(kind, _), time, rest @ ..] = arguments else {
             refuse!("a window needs a time and an INTERVAL")
@@ -113,7 +114,7 @@ impl Planner<'_> {
         Ok(Relation::new(self.uid("windows"), Step::Windows(step), &outputs, traits))
     }
 
-    fn time_for_windows(&self, input: &Relation, time: &Expr) -> Planned<Time> {
+    fn time_for_windows(&self, input: &Relation, time: &Expr) -> PlanResult<Time> {
         let name = self.name_of(time);
         let data_type = self.type_of(time)?;
         if !matches!(data_type, DataType::Timestamp(..) | DataType::Date32 | DataType::Null) {
@@ -142,7 +143,7 @@ impl Planner<'_> {
         &mut self,
         step: WindowsStep,
         demand: &Demand,
-    ) -> Planned<Compiled> {
+    ) -> PlanResult<Compiled> {
         match step.window.shape {
             Shape::Session { .. } => {
                 refuse!(near: "SESSION", "SESSION needs a GROUP BY of exactly its PARTITION BY columns, window_start and window_end")
@@ -170,7 +171,7 @@ impl Planner<'_> {
     }
 }
 
-fn shape(kind: &str, intervals: &[Expr]) -> Planned<Shape> {
+fn shape(kind: &str, intervals: &[Expr]) -> PlanResult<Shape> {
     let Some(spans) = intervals.iter().map(millis_of).collect::<Option<Vec<_>>>() else {
         refuse!(
             "a window has a fixed length, as in INTERVAL '7' DAY; for months or years, use GROUP BY FLOOR(time TO MONTH)"

@@ -1,20 +1,29 @@
 //! The connector `filesystem`: files, folders and patterns, here or in an object store.
 
+use super::avro_schema::ReadWith;
 use super::format::{Format, Kind};
-use super::source::Reading;
+use super::source::{Matching, Reading};
 use super::{COMMON_OPTIONS, Rows, Table, avro_schema, inference};
 use crate::options::{Options, Setting};
 use crate::parse::TableDefinition;
-use crate::problem::{Planned, refuse};
+use crate::problem::{PlanResult, refuse};
 use crate::row::RowChange;
-use crate::row::layout::TableRow;
-use arrow::datatypes::DataType;
+use crate::row::layout::{Notation, Rules, TableRow, Typing};
+use crate::row::types;
+use arrow::datatypes::{DataType, Field, FieldRef, TimeUnit};
 use std::path::{Path, PathBuf};
 use tidegate::prelude::*;
 use tidegate::stream::SinkHandle;
 use tidegate_connectors::files;
 
-const OPTIONS: &str = "path format source.monitor-interval sink.rolling-policy.rollover-interval sink.rolling-policy.file-size";
+const OPTIONS: &[&str] = &[
+    "path",
+    "format",
+    "source.monitor-interval",
+    "sink.rolling-policy.rollover-interval",
+    "sink.rolling-policy.file-size",
+];
+const ESCAPE_FORMULAS: &str = "csv.escape-formulas";
 const FORMATS: [(&str, Kind); 6] = [
     ("csv", Kind::Csv),
     ("json", Kind::Json),
@@ -24,6 +33,7 @@ const FORMATS: [(&str, Kind); 6] = [
     ("debezium-json", Kind::DebeziumJson),
 ];
 
+/// Files as a table.
 pub struct Files {
     path: String,
     pub format: Format,
@@ -31,6 +41,7 @@ pub struct Files {
     roll_interval: Option<Duration>,
     roll_bytes: Option<u64>,
     is_partitioned: bool,
+    escapes_formulas: bool,
 }
 
 /// Applies the options that both kinds of file sink have.
@@ -53,6 +64,7 @@ impl Files {
             roll_interval: None,
             roll_bytes: None,
             is_partitioned: false,
+            escapes_formulas: false,
         }
     }
 
@@ -60,9 +72,10 @@ impl Files {
         options: &Options,
         table: &TableDefinition,
         warnings: &mut Vec<String>,
-    ) -> Planned<Self> {
+    ) -> PlanResult<Self> {
         let format = Format::new(options, "", &FORMATS)?;
-        options.allow_only(&[COMMON_OPTIONS, OPTIONS, &format.option_names()])?;
+        let of_csv: &[&str] = if format.kind == Kind::Csv { &[ESCAPE_FORMULAS] } else { &[] };
+        options.allow_with(&[COMMON_OPTIONS, OPTIONS, of_csv], &format.option_names())?;
 
         let is_partitioned = !table.partitions.is_empty();
         if is_partitioned {
@@ -78,11 +91,12 @@ impl Files {
                 .read("sink.rolling-policy.rollover-interval", Setting::duration)?,
             roll_bytes: options.read("sink.rolling-policy.file-size", Setting::bytes)?,
             is_partitioned,
+            escapes_formulas: options.read(ESCAPE_FORMULAS, Setting::flag)?.unwrap_or(false),
             ..Files::at(&options.required("path")?.value, format)
         })
     }
 
-    pub fn check_readable(&self) -> Planned {
+    pub fn check_readable(&self) -> PlanResult {
         match self.format.kind {
             Kind::DebeziumJson => refuse!(
                 "files of changes can only be written; read them as 'json', with the columns `before`, `after` and op"
@@ -107,45 +121,61 @@ impl Files {
             .map(|(read, written)| (read.to_string_lossy(), written.to_string_lossy()));
 
         pairs.all(|(read, written)| {
-            let fixed = Vec::from_iter(read.split(['*', '?', '[', ']']));
+            let fixed: Vec<_> = read.split(['*', '?', '[', ']']).collect();
             matches!(fixed[..], [start, .., end] if written.starts_with(start) && written.ends_with(end)) || read == written
         })
     }
 
-    pub fn read(&self, reading: &Reading<'_>) -> Planned<Rows> {
+    pub fn read(&self, reading: &Reading<'_>) -> PlanResult<Rows> {
         let Files { path, format, .. } = self;
         let table = reading.table;
         let on_error = format.on_error(&reading.on_error);
-        let layout =
-            |is_by_position| reading.layout(&table.physical(), &format.rules, is_by_position);
+
+        let mut rules = format.rules.clone();
+        if rules.typing == Typing::Inferred && reading.columns.len() == table.columns.len() {
+            rules.typing = Typing::InferredAndWhole;
+        }
+        let layout = |matching| reading.layout(&table.physical(), &rules, matching);
 
         Ok(match format.kind {
             Kind::Csv => {
-                let has_header = format
-                    .has_header
-                    .map_or_else(|| inference::has_header(path, format, table), Ok)?;
-                let source = FileSource::csv::<TableRow>(path).header(has_header);
+                if format.has_header.is_none() {
+                    inference::check_header(path, format, table)?;
+                }
+                let is_by_name = format.has_header == Some(true);
+                let layout =
+                    layout(if is_by_name { Matching::ByName } else { Matching::ByPosition });
+
+                let source = FileSource::csv::<TableRow>(path).skip_lines(format.skipped_lines);
+                let source = match format.has_header {
+                    Some(has_header) => source.header(has_header),
+                    None => source.header_if_named(layout.names),
+                };
                 let source = format.delimiter.into_iter().fold(source, FileSource::delimiter);
-                reading.with(layout(!has_header), self.followed(source, on_error))
+                reading.with(layout, self.followed(source, on_error))
             }
             Kind::Raw => {
                 check_one_text(table)?;
-                reading.with(layout(true), self.followed(FileSource::lines(path), on_error))
+                reading.with(
+                    layout(Matching::ByPosition),
+                    self.followed(FileSource::lines(path), on_error),
+                )
             }
-            Kind::Avro => {
-                reading.with(layout(false), FileSource::avro::<TableRow>(path).on_error(on_error))
-            }
+            Kind::Avro => reading.with(
+                layout(Matching::ByName),
+                FileSource::avro::<TableRow>(path).on_error(on_error),
+            ),
             Kind::Parquet => {
                 let source = FileSource::parquet::<TableRow>(path).on_error(on_error);
                 reading.with(
-                    layout(false),
+                    layout(Matching::ByName),
                     self.monitor_interval
                         .into_iter()
                         .fold(source, files::ParquetSource::poll_interval),
                 )
             }
             _ => reading.with(
-                layout(false),
+                layout(Matching::ByName),
                 self.followed(FileSource::json_lines::<TableRow>(path), on_error),
             ),
         })
@@ -159,10 +189,14 @@ impl Files {
         self.monitor_interval.into_iter().fold(source.on_error(on_error), FileSource::poll_interval)
     }
 
-    pub fn write(&self, table: &Table, rows: Rows) -> Planned<SinkHandle> {
+    pub fn write(&self, table: &Table, rows: Rows) -> PlanResult<SinkHandle> {
         let Files { path, format, .. } = self;
         let (layout, rows) = match format.kind {
-            Kind::DebeziumJson => table.envelopes(rows, format),
+            Kind::DebeziumJson => table.envelopes(rows, format, 0),
+            Kind::Parquet => {
+                let rules = Rules { notation: Notation::Arrow, ..Rules::default() };
+                (table.written_layout(&table.physical(), 0, &rules), rows)
+            }
             _ => (table.written_layout(&table.physical(), 0, &format.rules), rows),
         };
         let records =
@@ -172,17 +206,20 @@ impl Files {
             Kind::Csv => {
                 let sink = FileSink::csv(path)
                     .header(format.has_header.unwrap_or(false))
-                    .delimiter(format.delimiter.unwrap_or(b','));
+                    .delimiter(format.delimiter.unwrap_or(b','))
+                    .escape_formulas(self.escapes_formulas);
                 records.sink("sink", self.adding(sink))
             }
             Kind::Avro => {
-                let schema = format.text("schema").unwrap_or(avro_schema::of(&table.columns));
+                let schema = format
+                    .text("schema")
+                    .unwrap_or(avro_schema::of(&table.columns, ReadWith::WritersSchema));
                 records.sink("sink", self.adding(FileSink::avro(path, &schema)))
             }
-            Kind::Parquet => records.sink(
-                "sink",
-                rolling!(self, FileSink::parquet(path).with_columns(table.columns.clone())),
-            ),
+            Kind::Parquet => {
+                let columns = table.columns.iter().map(for_parquet).collect();
+                records.sink("sink", rolling!(self, FileSink::parquet(path).with_columns(columns)))
+            }
             Kind::Raw => {
                 check_one_text(table)?;
                 let sink = FileSink::lines_with(path, |row: &TableRow, out| {
@@ -200,7 +237,18 @@ impl Files {
     }
 }
 
-fn check_one_text(table: &Table) -> Planned {
+/// Returns a column with milliseconds instead of seconds, which Parquet doesn't have.
+fn for_parquet(column: &FieldRef) -> Field {
+    let data_type = match column.data_type() {
+        DataType::Timestamp(TimeUnit::Second, _) => types::TIMESTAMP,
+        DataType::List(item) => DataType::List(for_parquet(item).into()),
+        DataType::Struct(fields) => DataType::Struct(fields.iter().map(for_parquet).collect()),
+        other => other.clone(),
+    };
+    Field::clone(column).with_data_type(data_type)
+}
+
+fn check_one_text(table: &Table) -> PlanResult {
     match &table.columns[..] {
         [only] if *only.data_type() == DataType::Utf8 => Ok(()),
         _ => refuse!(

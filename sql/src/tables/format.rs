@@ -1,11 +1,12 @@
 //! The format of a table's records, and its options.
 
 use crate::options::{Options, Setting};
-use crate::problem::Planned;
+use crate::problem::PlanResult;
 use crate::row::layout::{Notation, Rules};
 use tidegate::prelude::OnError;
 use tidegate_connectors::format::SchemaRegistry;
 
+/// The formats that tables can have.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Kind {
     Csv,
@@ -26,28 +27,37 @@ impl Kind {
         matches!(self, Kind::DebeziumJson | Kind::DebeziumAvro)
     }
 
-    fn options(self) -> &'static str {
+    fn options(self) -> &'static [&'static str] {
         match self {
-            Kind::Csv => "field-delimiter null-literal header",
+            Kind::Csv => &["field-delimiter", "null-literal", "header"],
             Kind::Json | Kind::DebeziumJson => {
-                "timestamp-format.standard fail-on-missing-field schema-include"
+                &["timestamp-format.standard", "fail-on-missing-field", "schema-include"]
             }
-            Kind::RegistryAvro | Kind::RegistryJson | Kind::DebeziumAvro => {
-                "url schema basic-auth.user-info basic-auth.credentials-source bearer-auth.token"
+            Kind::RegistryAvro | Kind::RegistryJson | Kind::DebeziumAvro => &[
+                "url",
+                "schema",
+                "basic-auth.user-info",
+                "basic-auth.credentials-source",
+                "bearer-auth.token",
+            ],
+            Kind::Protobuf => {
+                &["descriptor-set", "message", "url", "basic-auth.user-info", "bearer-auth.token"]
             }
-            Kind::Protobuf => "descriptor-set message url basic-auth.user-info bearer-auth.token",
-            Kind::Avro => "schema",
-            Kind::Parquet | Kind::MessagePack | Kind::Raw => "",
+            Kind::Avro => &["schema"],
+            Kind::Parquet | Kind::MessagePack | Kind::Raw => &[],
         }
     }
 }
 
+/// A format with its options.
 #[derive(Clone)]
 pub struct Format {
     pub kind: Kind,
     pub rules: Rules,
     pub delimiter: Option<u8>,
     pub has_header: Option<bool>,
+    /// The lines of CSV above the first row, if its columns go by position although it has a header.
+    pub skipped_lines: u64,
     /// The start of its options' names, such as `value.json.`.
     prefix: String,
     options: Options,
@@ -57,21 +67,27 @@ impl Format {
     pub fn plain(kind: Kind) -> Self {
         let notation = match kind {
             Kind::Csv => Notation::Csv,
-            Kind::Json | Kind::DebeziumJson => Notation::Json,
+            Kind::Json | Kind::RegistryJson | Kind::DebeziumJson => Notation::Json,
             _ => Notation::Typed,
         };
         Format {
             kind,
-            rules: Rules { notation, ..Rules::default() },
+            rules: Rules {
+                notation,
+                has_schema: kind == Kind::RegistryJson,
+                is_from_debezium: kind.is_debezium(),
+                ..Rules::default()
+            },
             delimiter: None,
             has_header: None,
+            skipped_lines: 0,
             prefix: String::new(),
             options: Options::default(),
         }
     }
 
     /// Reads the format that the option `{part}format` chooses.
-    pub fn new(options: &Options, part: &str, choices: &[(&str, Kind)]) -> Planned<Self> {
+    pub fn new(options: &Options, part: &str, choices: &[(&str, Kind)]) -> PlanResult<Self> {
         let chosen = options.required(&format!("{part}format"))?;
         let prefix = format!("{part}{}.", chosen.value.to_lowercase());
         let own = |name: &str| format!("{prefix}{name}");
@@ -95,21 +111,16 @@ impl Format {
         Ok(Format { prefix, options: options.clone(), ..format })
     }
 
-    /// Returns the names of its options, with spaces between them.
-    pub fn option_names(&self) -> String {
-        self.kind
-            .options()
-            .split_whitespace()
-            .chain(["ignore-parse-errors"])
-            .flat_map(|name| [&self.prefix, name, " "])
-            .collect()
+    pub fn option_names(&self) -> Vec<String> {
+        let names = self.kind.options().iter().chain(&["ignore-parse-errors"]);
+        names.map(|name| format!("{}{name}", self.prefix)).collect()
     }
 
     pub fn text(&self, option: &str) -> Option<String> {
         self.options.text(&format!("{}{option}", self.prefix))
     }
 
-    pub fn required(&self, option: &str) -> Planned<&str> {
+    pub fn required(&self, option: &str) -> PlanResult<&str> {
         Ok(&self.options.required(&format!("{}{option}", self.prefix))?.value)
     }
 
@@ -121,7 +132,7 @@ impl Format {
         }
     }
 
-    pub fn registry(&self) -> Planned<SchemaRegistry> {
+    pub fn registry(&self) -> PlanResult<SchemaRegistry> {
         let mut registry = SchemaRegistry::new(self.required("url")?);
         if let Some(login) = self.text("basic-auth.user-info") {
             let (user, password) = login.split_once(':').unwrap_or((&login, ""));
@@ -134,7 +145,7 @@ impl Format {
     }
 }
 
-fn delimiter(option: &Setting) -> Planned<u8> {
+fn delimiter(option: &Setting) -> PlanResult<u8> {
     match option.value.as_bytes() {
         br"\t" => Ok(b'\t'),
         [single] if !b"\"\r\n".contains(single) => Ok(*single),

@@ -2,12 +2,12 @@
 
 use super::format::{Format, Kind};
 use super::messages::Codec;
-use super::source::Reading;
+use super::source::{IntoChange, Matching, Reading};
 use super::{COMMON_OPTIONS, Metadata, Rows, Table};
 use crate::options::{Options, Setting};
-use crate::problem::{Planned, refuse};
-use crate::row::layout::{Layout, Notation, Rules, TableRow};
-use crate::row::{Row, RowChange, Value};
+use crate::problem::{PlanResult, refuse};
+use crate::row::layout::{KeyRow, Layout, Notation, Rules, TableRow};
+use crate::row::{Row, RowChange, Value, text, types};
 use tidegate::operator::Clock;
 use tidegate::prelude::*;
 use tidegate::stream::SinkHandle;
@@ -17,8 +17,22 @@ use tidegate_connectors::kafka::{
     ConsumerRecord, DeliveryGuarantee, Deserializer, StartingOffsets,
 };
 
-const OPTIONS: &str = "topic topic-pattern properties.* format value.format key.format key.fields value.fields-include scan.startup.mode \
-    scan.startup.timestamp-millis scan.bounded.mode scan.topic-partition-discovery.interval sink.delivery-guarantee sink.transactional-id-prefix";
+const OPTIONS: &[&str] = &[
+    "topic",
+    "topic-pattern",
+    "properties.*",
+    "format",
+    "value.format",
+    "key.format",
+    "key.fields",
+    "value.fields-include",
+    "scan.startup.mode",
+    "scan.startup.timestamp-millis",
+    "scan.bounded.mode",
+    "scan.topic-partition-discovery.interval",
+    "sink.delivery-guarantee",
+    "sink.transactional-id-prefix",
+];
 /// The last two are changes already, so they are neither keys nor upserts.
 const FORMATS: [(&str, Kind); 10] = [
     ("json", Kind::Json),
@@ -33,6 +47,7 @@ const FORMATS: [(&str, Kind); 10] = [
     ("debezium-avro-confluent", Kind::DebeziumAvro),
 ];
 
+/// A topic as a table.
 pub struct Kafka {
     pub is_upsert: bool,
     pub is_bounded: bool,
@@ -44,7 +59,7 @@ pub struct Kafka {
 }
 
 impl Kafka {
-    pub fn new(options: &Options, table: &Table, is_upsert: bool) -> Planned<Self> {
+    pub fn new(options: &Options, table: &Table, is_upsert: bool) -> PlanResult<Self> {
         let of_rows = &FORMATS[..FORMATS.len() - 2];
         let part = if options.get("value.format").is_some() { "value." } else { "" };
         let value = Format::new(options, part, if is_upsert { of_rows } else { &FORMATS })?;
@@ -54,23 +69,27 @@ impl Kafka {
                 refuse!("'upsert-kafka' needs a key; add PRIMARY KEY (..) NOT ENFORCED")
             }
             _ if is_upsert => table.key.clone(),
+            Some(_)
+                if value.kind.is_debezium()
+                    && options.get("key.fields").is_none()
+                    && !table.key.is_empty() =>
+            {
+                table.key.clone()
+            }
             Some(_) => options
                 .required("key.fields")?
                 .value
                 .split(';')
                 .map(|name| table.column(name.trim()))
-                .collect::<Planned<_>>()?,
+                .collect::<PlanResult<_>>()?,
             None => Vec::new(),
         };
         let key =
             (!key_columns.is_empty()).then(|| Format::new(options, "key.", of_rows)).transpose()?;
 
-        options.allow_only(&[
-            COMMON_OPTIONS,
-            OPTIONS,
-            &value.option_names(),
-            &key.as_ref().map(Format::option_names).unwrap_or_default(),
-        ])?;
+        let of_formats: Vec<String> =
+            key.iter().chain([&value]).flat_map(Format::option_names).collect();
+        options.allow_with(&[COMMON_OPTIONS, OPTIONS], &of_formats)?;
         options.required("properties.bootstrap.servers")?;
         options.get("topic-pattern").map_or_else(|| options.required("topic"), Ok)?;
 
@@ -85,15 +104,44 @@ impl Kafka {
             option.choice(&[("unbounded", false), ("latest-offset", true)])
         })?;
 
+        // Without a key, the changes of one row would go to different partitions.
+        let mut key = key.map(|format| (format, key_columns));
+        if key.is_none() && value.kind == Kind::DebeziumJson && !table.key.is_empty() {
+            let mut json = Format::plain(Kind::Json);
+            json.rules.has_iso_times = value.rules.has_iso_times;
+            key = Some((json, table.key.clone()));
+        }
+
         Ok(Kafka {
             is_upsert,
             is_bounded: is_bounded.unwrap_or(false),
             value,
             value_columns,
-            key: key.map(|format| (format, key_columns)),
+            key,
             start: if is_upsert { StartingOffsets::Earliest } else { start(options)? },
             options: options.clone(),
         })
+    }
+
+    /// Returns a warning for each column whose microseconds the messages have no room for.
+    pub fn cut_times(&self, table: &Table) -> Vec<String> {
+        let mut parts = self.key.iter().map(|(format, _)| format).chain([&self.value]);
+        if !parts.any(|format| format.kind == Kind::Avro && format.text("schema").is_none()) {
+            return Vec::new();
+        }
+
+        let cut = table
+            .columns
+            .iter()
+            .filter(|column| !column.is_nullable() && *column.data_type() == types::FINE_TIMESTAMP);
+        let warnings = cut.map(|column| {
+            format!(
+                "'avro' keeps only milliseconds of '{}' in '{}'; declare it as TIMESTAMP(3), or give the format a schema with timestamp-micros",
+                column.name(),
+                table.name
+            )
+        });
+        warnings.collect()
     }
 
     fn properties(&self) -> impl Iterator<Item = (&str, &Setting)> {
@@ -103,7 +151,7 @@ impl Kafka {
             .filter_map(|option| Some((option.name.strip_prefix("properties.")?, option)))
     }
 
-    pub fn read(&self, reading: &Reading<'_>) -> Planned<Rows> {
+    pub fn read(&self, reading: &Reading<'_>) -> PlanResult<Rows> {
         if self.value.kind.is_debezium() {
             let has_schema = self
                 .value
@@ -112,16 +160,16 @@ impl Kafka {
             let notation = if has_schema { Notation::Typed } else { self.value.rules.notation };
             let layout = reading.layout(
                 &self.value_columns,
-                &Rules { notation, ..self.value.rules.clone() },
-                false,
+                &Rules { notation, key: reading.table.key_names(), ..self.value.rules.clone() },
+                Matching::ByName,
             );
 
             return match self.value.kind {
                 Kind::DebeziumJson => {
-                    self.source(KafkaSource::debezium::<TableRow, TableRow>(), layout, reading)
+                    self.source(KafkaSource::debezium::<KeyRow, TableRow>(), layout, reading)
                 }
                 _ => self.source(
-                    KafkaSource::debezium_avro::<TableRow, TableRow>(&self.value.registry()?),
+                    KafkaSource::debezium_avro::<KeyRow, TableRow>(&self.value.registry()?),
                     layout,
                     reading,
                 ),
@@ -132,7 +180,7 @@ impl Kafka {
             Codec::new(
                 format,
                 &reading.table.fields(columns),
-                reading.layout(columns, &format.rules, false),
+                reading.layout(columns, &format.rules, Matching::ByName),
             )
         };
         let value = codec(&self.value, &self.value_columns)?;
@@ -147,16 +195,17 @@ impl Kafka {
                 .filter_map(|column| Some((reading.index_of(column.column)?, column.content)))
                 .collect(),
             is_upsert: self.is_upsert,
+            key_columns: reading.key_columns(),
         };
         self.source(KafkaSource::deserializer(messages), layout, reading)
     }
 
-    fn source<D: Deserializer<Item: Into<RowChange>>>(
+    fn source<D: Deserializer<Item: IntoChange>>(
         &self,
         mut source: KafkaSourceBuilder<D>,
         layout: &'static Layout,
         reading: &Reading<'_>,
-    ) -> Planned<Rows> {
+    ) -> PlanResult<Rows> {
         source = source
             .starting_offsets(self.start.clone())
             .bounded(self.is_bounded)
@@ -182,27 +231,24 @@ impl Kafka {
         Ok(reading.with(layout, source.build().map_err(Error::from)?))
     }
 
-    pub fn write(&self, table: &Table, rows: Rows, skipped: usize) -> Planned<SinkHandle> {
+    pub fn write(&self, table: &Table, rows: Rows, skipped: usize) -> PlanResult<SinkHandle> {
         let (layout, rows) = match self.value.kind {
-            Kind::DebeziumJson => table.envelopes(rows, &self.value),
+            Kind::DebeziumJson => table.envelopes(rows, &self.value, skipped),
             _ => (table.written_layout(&self.value_columns, skipped, &self.value.rules), rows),
         };
-        let mut sink = KafkaSink::encoder(Codec::new(
-            &self.value,
-            &table.fields(&self.value_columns),
-            layout,
-        )?)
-        .topic(&self.options.required("topic")?.value)
-        .tombstone_if(|message: &Outgoing| message.is_deletion);
+        let value = Codec::new(&self.value, &table.fields(&self.value_columns), layout)?;
+        let is_null = value.is_null();
+        let mut sink = KafkaSink::encoder(value)
+            .topic(&self.options.required("topic")?.value)
+            .tombstone_if(move |message: &Outgoing| message.is_deletion || is_null(&message.row));
+
         if let Some((format, columns)) = &self.key {
-            sink = sink.encoded_key(
-                Codec::new(
-                    format,
-                    &table.fields(columns),
-                    table.written_layout(columns, skipped, &format.rules),
-                )?,
-                Outgoing::clone,
-            );
+            let layout = table.written_layout(columns, skipped, &format.rules);
+            let key = Codec::new(format, &table.fields(columns), layout)?;
+            let is_null = key.is_null();
+            sink = sink.optional_encoded_key(key, move |message: &Outgoing| {
+                (!is_null(&message.row)).then(|| message.clone())
+            });
         }
 
         // With the event time of old data, the topic's retention would remove a message at once.
@@ -246,7 +292,7 @@ impl Kafka {
     }
 }
 
-fn start(options: &Options) -> Planned<StartingOffsets> {
+fn start(options: &Options) -> PlanResult<StartingOffsets> {
     use StartingOffsets::{Earliest, Group, Latest};
 
     let modes = [
@@ -267,6 +313,7 @@ fn start(options: &Options) -> Planned<StartingOffsets> {
     Ok(StartingOffsets::Timestamp(Timestamp(millis)))
 }
 
+/// A row on its way into a topic.
 #[derive(Clone)]
 struct Outgoing {
     row: Row,
@@ -286,9 +333,25 @@ struct Messages {
     key: Option<Codec>,
     metadata: Vec<(usize, Metadata)>,
     is_upsert: bool,
+    /// The columns of the primary key, each with its place in a row.
+    key_columns: Vec<(usize, String)>,
 }
 
 impl Messages {
+    /// Returns the change for a tombstone. Without its whole key, it would delete nothing.
+    fn deletion(&self, key: Row, record: &ConsumerRecord<'_>) -> Decoded<RowChange> {
+        let Some((_, lacking)) = self.key_columns.iter().find(|(index, _)| key[*index].is_null())
+        else {
+            return Decoded::Record(RowChange::delete(key));
+        };
+
+        let found = String::from_utf8_lossy(record.key().unwrap_or_default());
+        Decoded::Invalid(format!(
+            "the key {:.200} of this deletion lacks '{lacking}' of the PRIMARY KEY; declare the key that the messages have",
+            text::printable(&found)
+        ))
+    }
+
     fn complete(&self, mut row: Row, key: Row, record: &ConsumerRecord<'_>) -> RowChange {
         row.iter_mut()
             .zip(key)
@@ -334,7 +397,10 @@ impl Deserializer for Messages {
         };
 
         key.and_then(|key| match record.value() {
-            None if self.is_upsert => Decoded::Record(RowChange::delete(key)),
+            None if self.is_upsert => self.deletion(key, record),
+            None if self.value.0.is_raw() => {
+                Decoded::Record(self.complete(self.value.0.layout.nulls(), key, record))
+            }
             None => Decoded::Skip,
             Some(_) => self.value.decode_record(record).map(|row| self.complete(row, key, record)),
         })

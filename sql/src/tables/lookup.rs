@@ -3,10 +3,11 @@
 use super::postgres::{Postgres, json_layout, quoted};
 use super::source::{Reading, collect};
 use super::{Connector, Table, postgres_scan};
-use crate::calc::Program;
+use crate::calc::{Numbered, Program};
 use crate::row::cast::cast;
+use crate::row::layout::{Layout, TableRow};
 use crate::row::{Row, Value};
-use arrow::datatypes::DataType;
+use arrow::datatypes::{DataType, Fields};
 use rustc_hash::{FxHashMap, FxHashSet};
 use std::sync::{Arc, OnceLock};
 use tidegate::prelude::*;
@@ -15,11 +16,13 @@ use tidegate_connectors::postgres::Queries;
 /// The most rows of a file, or of one answer, all of which are in memory.
 const MAX_ROWS: usize = 10_000_000;
 
+/// The rows for each key.
 pub type Index = FxHashMap<Value, Vec<Row>>;
 
 /// Returns an index that has at least the rows with these keys. It blocks.
 pub type Finder = Box<dyn FnMut(Vec<Value>) -> Result<Arc<Index>> + Send>;
 
+/// A table on the right side of a lookup.
 pub struct LookupTable {
     pub table: Arc<Table>,
     pub columns: Vec<usize>,
@@ -49,61 +52,55 @@ impl LookupTable {
         }
 
         let LookupTable { table, columns, on_error, .. } = self;
-        let index = self.index(collect(MAX_ROWS + 1, |env, stop| {
-            Reading { env, table, columns, on_error: on_error.clone(), stop }.start()
-        })?)?;
+        let rows = collect(MAX_ROWS + 1, |env, stop| {
+            Reading { env, table, columns, on_error: on_error.clone(), stop, is_awaited: false }
+                .start()
+        })?;
+        let index = self.index(rows.into_iter().enumerate().collect(), |_, key| Value::key(key))?;
         Ok(self.loaded.get_or_init(|| index).clone())
     }
 
-    fn index(&self, rows: Vec<Row>) -> Result<Arc<Index>> {
+    /// Computes the rows that the join needs. `key_of` gets the number and the key of each, and returns the key to find it by.
+    fn index(
+        &self,
+        mut rows: Vec<Numbered>,
+        key_of: impl Fn(usize, &[Value]) -> Value,
+    ) -> Result<Arc<Index>> {
         if rows.len() > MAX_ROWS {
             return Err(Error::user(format_args!(
                 "a lookup in '{}' has more than {MAX_ROWS} rows; use a plain JOIN",
                 self.table.name
             )));
         }
+        if let Some(failure) = self.program.run(&mut rows).into_iter().next() {
+            return Err(Error::user(failure.reason));
+        }
 
         let mut index = Index::default();
-        for row in self.program.run_all(rows).map_err(Error::user)? {
+        for (number, row) in rows {
             let key = &row[..self.keys.len()];
             if !key.iter().any(Value::is_null) {
-                index.entry(Value::key(key)).or_default().push(row);
+                index.entry(key_of(number, key)).or_default().push(row);
             }
         }
         Ok(Arc::new(index))
     }
 
     fn in_database(self: Arc<Self>, postgres: &Postgres) -> Result<Finder> {
-        let columns = self.table.fields(&self.columns);
-        let key_columns =
-            self.table.fields(&Vec::from_iter(self.keys.iter().map(|(column, _)| *column)));
-        let [row_layout, key_layout] = [&columns, &key_columns].map(json_layout);
-
-        // The database converts the keys to the types of its own columns, so that it can use their index.
-        let table = postgres.table.clone();
-        let names = Vec::from_iter(key_layout.names.iter().map(|name| quoted(name))).join(", ");
-        let wanted = format!(
-            "json_populate_recordset(NULL::{}, $1::text::json)",
-            Queries::quote_table(&table)
-        );
-        let query =
-            postgres.query(&columns, &format!("({names}) IN (SELECT {names} FROM {wanted})"));
-        let mut queries = Queries::new(&postgres.url)?;
+        let key_columns: Vec<usize> = self.keys.iter().map(|(column, _)| *column).collect();
+        let key_layout = json_layout(&self.table.fields(&key_columns));
+        let mut database = Database::new(postgres, &self.table.fields(&self.columns), key_layout)?;
 
         Ok(Box::new(move |keys| {
-            let keys = FxHashSet::from_iter(keys)
-                .into_iter()
-                .filter_map(|key| Some(key_layout.row(self.as_stored(&key)?)));
-            let keys = serde_json::to_string(&Vec::from_iter(keys)).map_err(Error::internal)?;
+            let distinct: FxHashSet<Value> = keys.into_iter().collect();
+            let with_stored =
+                |key: Value| self.as_stored(&key).map(|stored| (key, key_layout.row(stored)));
+            let (asked, stored): (Vec<Value>, Vec<TableRow>) =
+                distinct.into_iter().filter_map(with_stored).unzip();
 
             let mut rows = Vec::new();
-            queries.run(&format!("look up rows in '{table}'"), &query, &[&keys], &mut |json| {
-                rows.push(
-                    row_layout.during(|| postgres_scan::parse(json, &table)).map(|row| row.values),
-                );
-                rows.len() <= MAX_ROWS
-            })?;
-            self.index(rows.into_iter().collect::<Result<_>>()?)
+            database.find(&stored, 0, &mut rows)?;
+            self.index(rows, |number, found| matched_key(&asked[number], found))
         }))
     }
 
@@ -113,9 +110,76 @@ impl LookupTable {
             |(value, (column, compared_as))| {
                 cast(value, compared_as, self.table.columns[*column].data_type())
                     .ok()
+                    .filter(|_| !value.is_missing())
                     .filter(|value| !value.text().contains('\0'))
             },
         );
         parts.collect()
+    }
+}
+
+/// Returns the key for which a row was found. The database decides which texts are equal, such as those of a `char(5)` or a
+/// `uuid`. Other values must be equal here, too, because it rounds them to the type of its column.
+fn matched_key(asked: &Value, found: &[Value]) -> Value {
+    let parts = asked.key_columns(found.len()).iter().zip(found);
+    let key: Row = parts
+        .map(|(asked, found)| if let Value::Text(_) = asked { asked } else { found })
+        .cloned()
+        .collect();
+    Value::key(&key)
+}
+
+/// The connection of one subtask, and its query.
+struct Database {
+    queries: Queries,
+    table: String,
+    /// It takes the keys as JSON. Each of its lines has the number of a key, from 1, and then a row as JSON.
+    query: String,
+    rows: &'static Layout,
+}
+
+impl Database {
+    fn new(postgres: &Postgres, columns: &Fields, key: &Layout) -> Result<Self> {
+        let equalities: Vec<String> =
+            key.names.iter().map(|name| format!(r#"{0} = "$key".{0}"#, quoted(name))).collect();
+        let matching = postgres.query(columns, &equalities.join(" AND "));
+
+        // The database converts the keys to the types of its own columns, so that it can use their index.
+        let query = format!(
+            r#"SELECT "$asked".number || ' ' || "$found".line
+            FROM json_array_elements($1::text::json) WITH ORDINALITY AS "$asked" (content, number),
+            json_populate_record(NULL::{}, "$asked".content) AS "$key", LATERAL ({matching}) AS "$found" (line)"#,
+            Queries::quote_table(&postgres.table)
+        );
+
+        let queries = Queries::new(&postgres.url)?;
+        Ok(Database { queries, table: postgres.table.clone(), query, rows: json_layout(columns) })
+    }
+
+    /// Adds the rows of some keys to `found`, each with the number of its key. That of the first key is `first`.
+    fn find(&mut self, keys: &[TableRow], first: usize, found: &mut Vec<Numbered>) -> Result {
+        let json = serde_json::to_string(keys).map_err(Error::internal)?;
+        let action = format!("look up rows in '{}'", self.table);
+
+        let mut lines = Vec::new();
+        let are_valid = self.queries.run_if_valid(&action, &self.query, &[&json], &mut |line| {
+            lines.push(line.to_owned());
+            found.len() + lines.len() <= MAX_ROWS
+        })?;
+
+        // No row has a key that its column can't hold. The database doesn't tell which one it is.
+        if !are_valid && keys.len() > 1 {
+            let (some, others) = keys.split_at(keys.len() / 2);
+            self.find(some, first, found)?;
+            return self.find(others, first + some.len(), found);
+        }
+
+        for line in lines {
+            let (number, row) = line.split_once(' ').unwrap_or_default();
+            let number: usize = number.parse().map_err(Error::internal)?;
+            let row = self.rows.during(|| postgres_scan::parse(row, &self.table))?;
+            found.push((first + number - 1, row.values));
+        }
+        Ok(())
     }
 }

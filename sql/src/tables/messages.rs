@@ -1,8 +1,8 @@
 //! The formats of Kafka's keys and values, as one type.
 
-use super::avro_schema;
+use super::avro_schema::{self, ReadWith};
 use super::format::{Format, Kind};
-use crate::problem::{Planned, refuse};
+use crate::problem::{PlanResult, refuse};
 use crate::row::Row;
 use crate::row::layout::{Layout, TableRow};
 use arrow::datatypes::{DataType, Fields};
@@ -14,12 +14,14 @@ use tidegate_connectors::format::{
     Message, MessagePack, Protobuf,
 };
 
+/// Reads and writes one part of messages.
 #[derive(Clone)]
 pub struct Codec {
     pub layout: &'static Layout,
     inner: Inner,
 }
 
+/// The connector's format that does the work.
 #[derive(Clone)]
 enum Inner {
     Raw,
@@ -47,8 +49,9 @@ macro_rules! dispatch {
 
 impl Codec {
     /// Prepares a format for messages with `columns`, of which `layout` may have only some.
-    pub fn new(format: &Format, columns: &Fields, layout: &'static Layout) -> Planned<Self> {
-        let avro_schema = || format.text("schema").unwrap_or(avro_schema::of(columns));
+    pub fn new(format: &Format, columns: &Fields, layout: &'static Layout) -> PlanResult<Self> {
+        let avro_schema =
+            |read_with| format.text("schema").unwrap_or(avro_schema::of(columns, read_with));
         let inner = match format.kind {
             Kind::Raw if matches!(&columns[..], [only] if matches!(only.data_type(), DataType::Utf8 | DataType::Binary)) => {
                 Inner::Raw
@@ -61,9 +64,14 @@ impl Codec {
                     .delimiter(format.delimiter.unwrap_or(b','))
                     .into(),
             ),
-            Kind::Avro => Inner::Avro(Avro::plain(&avro_schema()).skip_type_check().into()),
+            Kind::Avro => {
+                Inner::Avro(Avro::plain(&avro_schema(ReadWith::OwnSchema)).skip_type_check().into())
+            }
             Kind::RegistryAvro => Inner::Avro(
-                Avro::new(&format.registry()?).register(avro_schema()).skip_type_check().into(),
+                Avro::new(&format.registry()?)
+                    .register(avro_schema(ReadWith::WritersSchema))
+                    .skip_type_check()
+                    .into(),
             ),
             Kind::RegistryJson => {
                 let json = JsonSchema::new(&format.registry()?).skip_type_check();
@@ -77,9 +85,20 @@ impl Codec {
         };
         Ok(Codec { layout, inner })
     }
+
+    pub fn is_raw(&self) -> bool {
+        matches!(self.inner, Inner::Raw)
+    }
+
+    /// Returns a function that tells for a row whether this part of its message is null.
+    pub fn is_null(&self) -> impl Fn(&Row) -> bool + Copy + use<> {
+        let is_raw = self.is_raw();
+        let layout = self.layout;
+        move |row| is_raw && layout.first(row).is_null()
+    }
 }
 
-fn protobuf(format: &Format) -> Planned<Protobuf<TableRow, Described>> {
+fn protobuf(format: &Format) -> PlanResult<Protobuf<TableRow, Described>> {
     let path = format.required("descriptor-set")?;
     let set = std::fs::read(path).map_err(|error| {
         format!("could not read {path}: {error}; make it with protoc --descriptor_set_out")
@@ -133,7 +152,7 @@ impl<T: AsRef<Row>> Encoder<T> for Codec {
         dispatch! { &mut self.inner, format => format.encode(&row, out),
             Inner::Json(_) => serde_json::to_writer(out, &row).map_err(|error| error.to_string()),
             Inner::Raw => {
-                out.extend_from_slice(row.first().bytes());
+                out.extend_from_slice(self.layout.first(&row.values).bytes());
                 Ok(())
             }
         }

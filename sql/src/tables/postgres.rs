@@ -1,17 +1,18 @@
 //! Tables of PostgreSQL: `jdbc` writes them, reads them once or looks rows up, and `postgres-cdc` follows their changes.
 
 use super::postgres_scan::Scan;
-use super::source::Reading;
+use super::source::{Matching, Reading};
 use super::{COMMON_OPTIONS, Rows, Table};
 use crate::options::Options;
-use crate::problem::{Planned, refuse};
-use crate::row::layout::{Layout, Notation, Rules, TableRow};
+use crate::problem::{PlanResult, refuse};
+use crate::row::layout::{KeyRow, Layout, Notation, Rules, TableRow};
 use arrow::datatypes::{DataType, Fields};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use tidegate::prelude::*;
 use tidegate::stream::SinkHandle;
 use tidegate_connectors::postgres::Queries;
 
+/// A table in a database.
 pub struct Postgres {
     pub url: String,
     pub table: String,
@@ -21,8 +22,8 @@ pub struct Postgres {
 }
 
 impl Postgres {
-    pub fn of_jdbc(options: &Options) -> Planned<Self> {
-        options.allow_only(&[COMMON_OPTIONS, "url table-name username password"])?;
+    pub fn of_jdbc(options: &Options) -> PlanResult<Self> {
+        options.allow_only(&[COMMON_OPTIONS, &["url", "table-name", "username", "password"]])?;
         Ok(Postgres {
             url: with_login(url(options)?, options),
             table: options.required("table-name")?.value.clone(),
@@ -31,8 +32,22 @@ impl Postgres {
         })
     }
 
-    pub fn of_log(options: &Options) -> Planned<Self> {
-        options.allow_only(&[COMMON_OPTIONS, "url hostname port database-name schema-name table-name username password slot.name publication.name"])?;
+    pub fn of_log(options: &Options) -> PlanResult<Self> {
+        options.allow_only(&[
+            COMMON_OPTIONS,
+            &[
+                "url",
+                "hostname",
+                "port",
+                "database-name",
+                "schema-name",
+                "table-name",
+                "username",
+                "password",
+                "slot.name",
+                "publication.name",
+            ],
+        ])?;
         let url = match options.text("hostname") {
             None => url(options)?,
             Some(host) => {
@@ -67,8 +82,9 @@ impl Postgres {
             return reading.with(json_layout(&columns), scan);
         };
 
-        let layout = reading.layout(&reading.table.physical(), &Rules::default(), false);
-        let source = layout.during(|| PostgresSource::<TableRow, TableRow>::table(&self.table));
+        let rules = Rules { key: reading.table.key_names(), ..Rules::default() };
+        let layout = reading.layout(&reading.table.physical(), &rules, Matching::ByName);
+        let source = layout.during(|| PostgresSource::<KeyRow, TableRow>::table(&self.table));
         let source = self.publication.iter().fold(source, |source, name| source.publication(name));
         reading.with(layout, source.url(&self.url).slot(slot).on_error(reading.on_error.clone()))
     }
@@ -82,7 +98,7 @@ impl Postgres {
                 }
                 (name, _) => name,
             });
-        let values = Vec::from_iter(values).join(", ");
+        let values = values.collect::<Vec<_>>().join(", ");
         format!(
             "SELECT to_json(found.*)::text FROM (SELECT {values} FROM {} WHERE {condition}) found",
             Queries::quote_table(&self.table)
@@ -118,7 +134,7 @@ pub fn quoted(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
-fn url(options: &Options) -> Planned<String> {
+fn url(options: &Options) -> PlanResult<String> {
     let option = options.required("url")?;
     let url = option.value.trim_start_matches("jdbc:");
     if !url.starts_with("postgresql://") && !url.starts_with("postgres://") {

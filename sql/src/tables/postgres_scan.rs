@@ -9,6 +9,7 @@ use tidegate_connectors::postgres::Queries;
 const BUFFERED_ROWS: usize = 4096;
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
+/// The source that runs one query.
 #[derive(Clone)]
 pub struct Scan {
     pub url: String,
@@ -42,6 +43,7 @@ impl Source for Scan {
     }
 }
 
+/// Takes the rows from the thread that runs the query.
 pub struct Reader {
     rows: Receiver<Result<String>>,
     table: String,

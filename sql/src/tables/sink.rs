@@ -2,7 +2,7 @@
 
 use super::format::Format;
 use super::{Connector, Rows, Table};
-use crate::problem::Planned;
+use crate::problem::PlanResult;
 use crate::row::layout::{Layout, Rules};
 use crate::row::text::{self, Style};
 use crate::row::{Row, RowChange, Value, types};
@@ -49,11 +49,11 @@ impl Table {
                 self.written_index(*column).map(|index| skipped + index),
             )
         };
-        Layout::new(&Vec::from_iter(columns.iter().map(place)), 0, rules)
+        Layout::new(&columns.iter().map(place).collect::<Vec<_>>(), 0, rules)
     }
 
     /// Writes rows that start with `keys` extra values.
-    pub fn write(&self, rows: Rows, keys: usize) -> Planned<SinkHandle> {
+    pub fn write(&self, rows: Rows, keys: usize) -> PlanResult<SinkHandle> {
         match &self.connector {
             Connector::Files(files) => files.write(self, rows),
             Connector::Kafka(kafka) => kafka.write(self, rows, keys),
@@ -64,20 +64,25 @@ impl Table {
     }
 
     /// Returns the layout of Debezium's envelopes, and the rows for it. As in Flink, an update is a deletion and an insertion.
-    pub(super) fn envelopes(&self, rows: Rows, format: &Format) -> (&'static Layout, Rows) {
+    pub(super) fn envelopes(
+        &self,
+        rows: Rows,
+        format: &Format,
+        skipped: usize,
+    ) -> (&'static Layout, Rows) {
         let physical = self.physical();
         let row_type = DataType::Struct(self.fields(&physical));
         let parts = [("before", row_type.clone()), ("after", row_type), ("op", DataType::Utf8)];
         let fields = parts
             .into_iter()
-            .zip(self.written().len()..)
+            .zip(skipped + self.written().len()..)
             .map(|((name, part), index)| (types::column(name, part).into(), Some(index)));
 
         // The envelope follows the row, from which a message still takes its key.
-        let places =
-            Vec::from_iter(physical.iter().filter_map(|column| self.written_index(*column)));
+        let places: Vec<_> =
+            physical.iter().filter_map(|column| self.written_index(*column)).collect();
         let wrap = move |row: Row, is_new: bool| {
-            let content = Value::list(places.iter().map(|index| row[*index].clone()));
+            let content = Value::list(places.iter().map(|index| row[skipped + *index].clone()));
             let envelope = if is_new {
                 [Value::Null, content, "c".into()]
             } else {
@@ -93,7 +98,7 @@ impl Table {
                 .into_iter()
                 .chain(change.after.map(|row| wrap(row, true)))
         });
-        (Layout::new(&Vec::from_iter(fields), 0, &format.rules), rows.boxed())
+        (Layout::new(&fields.collect::<Vec<_>>(), 0, &format.rules), rows.boxed())
     }
 }
 
@@ -102,11 +107,10 @@ fn print(rows: Rows, columns: Fields, prefix: String) -> SinkHandle {
         let show = |row| {
             text::show_all(row, columns.iter().map(|column| column.data_type()), Style::Output)
         };
-        Vec::from_iter(
-            change
-                .versions()
-                .map(|(kind, row)| format!("{prefix}{kind}[{}]", text::printable(&show(row)))),
-        )
+        change
+            .versions()
+            .map(|(kind, row)| format!("{prefix}{kind}[{}]", text::printable(&show(row))))
+            .collect::<Vec<_>>()
     });
     lines.sink("sink", Print::new())
 }

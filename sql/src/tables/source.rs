@@ -1,8 +1,8 @@
 //! Runs a connector's source with the columns of a table, and gives each row its origin.
 
 use super::{Connector, Metadata, Rows, Table};
-use crate::problem::Planned;
-use crate::row::layout::{Layout, Rules, TableRow};
+use crate::problem::PlanResult;
+use crate::row::layout::{KeyRow, Layout, Rules, TableRow};
 use crate::row::{Origin, Row, RowChange, Value};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -34,10 +34,19 @@ pub struct Reading<'a> {
     pub columns: &'a [usize],
     pub on_error: OnError,
     pub stop: Stop,
+    /// The source emits an [empty change](RowChange::is_empty) once it has caught up.
+    pub is_awaited: bool,
+}
+
+/// The way in which the fields of a record find their columns.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Matching {
+    ByName,
+    ByPosition,
 }
 
 impl Reading<'_> {
-    pub fn start(&self) -> Planned<Rows> {
+    pub fn start(&self) -> PlanResult<Rows> {
         match &self.table.connector {
             Connector::Files(files) => files.read(self),
             Connector::Kafka(kafka) => kafka.read(self),
@@ -50,28 +59,36 @@ impl Reading<'_> {
         self.columns.iter().position(|read| *read == column)
     }
 
+    /// Returns the columns of the primary key that the rows have, each with its place in them.
+    pub(super) fn key_columns(&self) -> Vec<(usize, String)> {
+        let places = self.table.key.iter().map(|column| self.index_of(*column));
+        places
+            .zip(self.table.key_names())
+            .filter_map(|(place, name)| Some((place?, name)))
+            .collect()
+    }
+
     /// Describes records with these columns of the table. Unless they go by position, those that aren't read are left out.
     pub(super) fn layout(
         &self,
         columns: &[usize],
         rules: &Rules,
-        is_by_position: bool,
+        matching: Matching,
     ) -> &'static Layout {
-        let mut fields = Vec::from_iter(
-            columns
-                .iter()
-                .map(|column| (self.table.columns[*column].clone(), self.index_of(*column))),
-        );
-        if !is_by_position && fields.iter().any(|(_, index)| index.is_some()) {
+        let mut fields: Vec<_> = columns
+            .iter()
+            .map(|column| (self.table.columns[*column].clone(), self.index_of(*column)))
+            .collect();
+        if matching == Matching::ByName && fields.iter().any(|(_, index)| index.is_some()) {
             fields.retain(|(_, index)| index.is_some());
-        } else if !is_by_position {
+        } else if matching == Matching::ByName {
             // `count(*)` reads no column, but formats expect one.
             fields.truncate(1);
         }
         Layout::new(&fields, self.columns.len(), rules)
     }
 
-    pub(super) fn with<S: Source<Item: Into<RowChange>>>(
+    pub(super) fn with<S: Source<Item: IntoChange>>(
         &self,
         layout: &'static Layout,
         inner: S,
@@ -79,16 +96,23 @@ impl Reading<'_> {
         let times =
             self.table.metadata.iter().filter(|metadata| metadata.content == Metadata::Time);
         let times = times.filter_map(|metadata| self.index_of(metadata.column)).collect();
-        self.env
-            .source(&self.table.name, TableSource { inner, layout, times, stop: self.stop.clone() })
-            .boxed()
+
+        let source = TableSource {
+            inner,
+            layout,
+            times,
+            stop: self.stop.clone(),
+            is_awaited: self.is_awaited,
+            key: self.table.key_names().join(", "),
+        };
+        self.env.source(&self.table.name, source).boxed()
     }
 }
 
 /// Returns the rows of a stream, from a small job of their own. It ends early once there are `limit` of them.
 pub fn collect(
     limit: usize,
-    read: impl FnOnce(&StreamEnv, Stop) -> Planned<Rows>,
+    read: impl FnOnce(&StreamEnv, Stop) -> PlanResult<Rows>,
 ) -> Result<Vec<Row>> {
     let mut env = StreamEnv::with_parallelism(1);
     let stop = Stop::default();
@@ -110,30 +134,49 @@ pub fn collect(
     Ok(rows.values())
 }
 
-impl From<TableRow> for RowChange {
-    fn from(row: TableRow) -> Self {
-        RowChange::insert(row.values)
+/// A record of a connector that stands for a row.
+pub trait IntoChange {
+    fn into_change(self) -> Result<RowChange>;
+}
+
+impl IntoChange for RowChange {
+    fn into_change(self) -> Result<RowChange> {
+        Ok(self)
     }
 }
 
-impl From<String> for RowChange {
-    fn from(line: String) -> Self {
-        RowChange::insert([line.into()].into())
+impl IntoChange for TableRow {
+    fn into_change(self) -> Result<RowChange> {
+        Ok(RowChange::insert(self.values))
     }
 }
 
-impl From<Change<TableRow, TableRow>> for RowChange {
-    fn from(change: Change<TableRow, TableRow>) -> Self {
-        change.after.map_or(RowChange::delete(change.key.values), RowChange::from)
+impl IntoChange for String {
+    fn into_change(self) -> Result<RowChange> {
+        Ok(RowChange::insert([self.into()].into()))
     }
 }
 
+impl IntoChange for Change<KeyRow, TableRow> {
+    /// Another key concerns the whole table, so it is no dead letter.
+    fn into_change(self) -> Result<RowChange> {
+        if let Some(mismatch) = self.key.mismatch {
+            return Err(Error::user(mismatch));
+        }
+        self.after.map_or(Ok(RowChange::delete(self.key.values)), TableRow::into_change)
+    }
+}
+
+/// The source of a connector, for one table.
 struct TableSource<S> {
     inner: S,
     layout: &'static Layout,
     /// The places in a row that get the time of its record.
     times: Vec<usize>,
     stop: Stop,
+    is_awaited: bool,
+    /// The columns of the declared primary key.
+    key: String,
 }
 
 /// Defines methods that call the same ones of `inner`, with the layout in force.
@@ -145,7 +188,7 @@ macro_rules! delegate {
     )*};
 }
 
-impl<S: Source<Item: Into<RowChange>>> Source for TableSource<S> {
+impl<S: Source<Item: IntoChange>> Source for TableSource<S> {
     type Item = RowChange;
     type Reader = TableReader<S::Reader>;
 
@@ -157,7 +200,16 @@ impl<S: Source<Item: Into<RowChange>>> Source for TableSource<S> {
             input_number: 0,
             input: Arc::default(),
         };
-        Ok(TableReader { inner, layout: self.layout, stop: self.stop.clone(), labels })
+
+        Ok(TableReader {
+            inner,
+            layout: self.layout,
+            stop: self.stop.clone(),
+            labels,
+            // The end of the input says the same.
+            is_awaited: self.is_awaited && !self.inner.bounded(),
+            key: self.key.clone(),
+        })
     }
 
     delegate! { &Self:
@@ -173,14 +225,34 @@ impl<S: Source<Item: Into<RowChange>>> Source for TableSource<S> {
     }
 }
 
+/// The reader of a [`TableSource`].
 struct TableReader<R> {
     inner: R,
     layout: &'static Layout,
     stop: Stop,
     labels: Labels,
+    is_awaited: bool,
+    key: String,
 }
 
-impl<R: SourceReader<Item: Into<RowChange>>> SourceReader for TableReader<R> {
+impl<R> TableReader<R> {
+    /// Adds the declared key to the connector's complaint about that of a database's table.
+    #[cold]
+    fn with_declared_key(&self, error: Error) -> Error {
+        if !error.message().contains("has the primary key (") {
+            return error;
+        }
+        error.within(
+            "",
+            &format!(
+                "; the script declares the PRIMARY KEY ({}), which must be the same",
+                self.key
+            ),
+        )
+    }
+}
+
+impl<R: SourceReader<Item: IntoChange>> SourceReader for TableReader<R> {
     type Item = RowChange;
 
     fn poll<C: Collector<RowChange>>(&mut self, budget: usize, out: &mut C) -> Result<Poll> {
@@ -188,14 +260,18 @@ impl<R: SourceReader<Item: Into<RowChange>>> SourceReader for TableReader<R> {
             return Ok(Poll::End);
         }
 
-        Ok(
-            match self.layout.during(|| {
-                self.inner.poll(budget, &mut Labelling { labels: &mut self.labels, out })
-            })? {
-                Poll::Wait(time) => Poll::Wait(time.min(STOP_INTERVAL)),
-                other => other,
-            },
-        )
+        let mut labelling = Labelling { labels: &mut self.labels, out };
+        let polled = self.layout.during(|| self.inner.poll(budget, &mut labelling));
+        let polled = polled.map_err(|error| self.with_declared_key(error))?;
+
+        if self.is_awaited && self.inner.has_caught_up() {
+            self.is_awaited = false;
+            out.collect(Timestamp::MIN, RowChange::default())?;
+        }
+        Ok(match polled {
+            Poll::Wait(time) => Poll::Wait(time.min(STOP_INTERVAL)),
+            other => other,
+        })
     }
 
     delegate! { &Self:
@@ -218,6 +294,7 @@ impl<R: SourceReader<Item: Into<RowChange>>> SourceReader for TableReader<R> {
     }
 }
 
+/// What a row gets from the place at which it was read.
 struct Labels {
     times: Vec<usize>,
     origin: RecordOrigin,
@@ -242,14 +319,15 @@ impl Labels {
     }
 }
 
+/// Turns records into rows with [`Labels`].
 struct Labelling<'a, C> {
     labels: &'a mut Labels,
     out: &'a mut C,
 }
 
-impl<T: Into<RowChange>, C: Collector<RowChange>> Collector<T> for Labelling<'_, C> {
+impl<T: IntoChange, C: Collector<RowChange>> Collector<T> for Labelling<'_, C> {
     fn collect(&mut self, at: Timestamp, record: T) -> Result {
-        let mut change = record.into();
+        let mut change = record.into_change()?;
         self.labels.add_to(&mut change, at);
         self.out.collect(at, change)
     }

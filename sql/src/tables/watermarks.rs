@@ -13,6 +13,7 @@ pub fn assign(rows: Rows, delay: i64, idle_timeout: Option<Duration>) -> Rows {
     rows.watermarks(strategy).boxed()
 }
 
+/// Follows the highest time of all rows, at a distance in milliseconds.
 #[derive(Clone)]
 struct Delayed {
     delay: i64,

@@ -1,0 +1,63 @@
+use super::*;
+use crate::operators::as_of::AsOf;
+use crate::operators::pairing::Pairing;
+use std::sync::Arc;
+use tidegate::operator::Either;
+
+const KEY: Option<i64> = Some(0);
+
+fn left_join() -> Step<AsOf> {
+    let pairing =
+        Pairing { keys: 1, widths: [1, 1], is_outer: [true, false], condition: Arc::default() };
+    Step::new(
+        AsOf { pairing, slots: [slots(1), slots(1)] },
+        Timing::InEventTime { time_to_live: None },
+    )
+}
+
+/// Sends a row whose value is its time.
+fn push(step: &mut Step<AsOf>, time: i64, is_left: bool) {
+    let change = RowChange::insert(row(&[KEY, Some(time)]));
+    step.push(
+        time,
+        change.key(1),
+        if is_left { Either::First(change) } else { Either::Second(change) },
+    );
+}
+
+proptest! {
+    #[test]
+    fn each_row_gets_the_version_of_its_time(rows in proptest::collection::vec((any::<bool>(), 0..6_i64), 0..40)) {
+        let mut step = left_join();
+        let mut events = Vec::new();
+        let mut versions = Vec::new();
+
+        for (watermark, (is_left, ahead)) in (0..).zip(rows) {
+            if watermark == 15 {
+                step.restart();
+            }
+            step.harness.watermark(watermark).unwrap();
+            let time = watermark + 1 + ahead;
+            push(&mut step, time, is_left);
+            if is_left { events.push(time) } else { versions.push(time) }
+        }
+        step.harness.end().unwrap();
+
+        let version_at = |time: i64| versions.iter().copied().filter(|since| *since <= time).max();
+        prop_assert_eq!(step.result(), sorted(events.into_iter().map(|time| vec![Some(time), version_at(time)])));
+    }
+}
+
+#[test]
+fn a_deletion_ends_only_the_versions_that_came_before_it() {
+    let mut step = left_join();
+    let deletion = RowChange::delete(row(&[KEY, None]));
+
+    push(&mut step, 1000, false);
+    step.push(5500, deletion.key(1), Either::Second(deletion));
+    push(&mut step, 5100, false);
+    push(&mut step, 60_000, true);
+    step.harness.end().unwrap();
+
+    assert_eq!(step.result(), sorted([vec![Some(60_000), Some(5100)]]));
+}

@@ -1,0 +1,83 @@
+use super::*;
+use crate::operators::join::{Bounds, Join};
+use crate::operators::pairing::{Pairing, Side};
+use std::sync::Arc;
+use tidegate::operator::Either;
+
+fn join(is_outer: [bool; 2], bounds: Option<Bounds>) -> Join {
+    let pairing = Pairing { keys: 1, widths: [1, 1], is_outer, condition: Arc::default() };
+    Join { pairing, slots: [slots(1), slots(1)], bounds, never_expires: [false; 2] }
+}
+
+fn push(step: &mut Step<Join>, at: i64, side: Side, change: RowChange) {
+    let key = change.key(1);
+    step.push(
+        at,
+        key,
+        if side == Side::Left { Either::First(change) } else { Either::Second(change) },
+    );
+}
+
+/// Returns the values of all pairs that fit, and of the outer rows that are in none.
+fn nested_loops(
+    [left, right]: &[Vec<Numbers>; 2],
+    is_outer: [bool; 2],
+    fit: impl Fn(&Numbers, &Numbers) -> bool,
+) -> Vec<Row> {
+    let mut rows = Vec::new();
+    for one in left {
+        let partners: Vec<_> = right.iter().filter(|other| fit(one, other)).collect();
+        rows.extend(partners.iter().map(|other| vec![one[1], other[1]]));
+        rows.extend((partners.is_empty() && is_outer[Side::Left]).then(|| vec![one[1], None]));
+    }
+
+    let alone = right.iter().filter(|other| !left.iter().any(|one| fit(one, other)));
+    rows.extend(alone.filter(|_| is_outer[Side::Right]).map(|other| vec![None, other[1]]));
+    sorted(rows)
+}
+
+proptest! {
+    #[test]
+    fn a_join_of_changes_has_the_pairs_of_its_tables(edits in edits(), is_outer: [bool; 2], sides: u64) {
+        let mut step = Step::new(join(is_outer, None), AT_ONCE);
+        let mut tables = [Vec::new(), Vec::new()];
+
+        for (number, edit) in edits.into_iter().enumerate() {
+            if number == 20 {
+                step.restart();
+            }
+            let side = Side::BOTH[(sides >> number) as usize % 2];
+            if let Some(change) = apply(&mut tables[side], edit) {
+                push(&mut step, 0, side, change);
+            }
+            prop_assert_eq!(step.result(), nested_loops(&tables, is_outer, |left, right| left[0] == right[0]));
+        }
+    }
+
+    #[test]
+    fn an_interval_join_pairs_the_rows_within_its_bounds(
+        rows in proptest::collection::vec((0..2_usize, 0..2_i64, 0..5_i64), 0..40),
+        is_outer: [bool; 2],
+        lower in -6..3_i64,
+        width in 0..6_i64,
+    ) {
+        let bounds = Bounds { lower, upper: lower + width };
+        let mut step = Step::new(join(is_outer, Some(bounds)), Timing::InEventTime { time_to_live: None });
+        let mut tables = [Vec::new(), Vec::new()];
+
+        // The value of a row is its time, which is up to five ahead of the watermark.
+        for (watermark, (side, key, ahead)) in (0..).zip(rows) {
+            step.harness.watermark(watermark).unwrap();
+            let time = watermark + 1 + ahead;
+            let numbers = vec![Some(key), Some(time)];
+            push(&mut step, time, Side::BOTH[side], RowChange::insert(row(&numbers)));
+            tables[side].push(numbers);
+        }
+        step.harness.end().unwrap();
+
+        let fit = |left: &Numbers, right: &Numbers| {
+            left[0] == right[0] && (bounds.lower..=bounds.upper).contains(&(right[1].unwrap() - left[1].unwrap()))
+        };
+        prop_assert_eq!(step.result(), nested_loops(&tables, is_outer, fit));
+    }
+}

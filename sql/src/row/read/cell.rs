@@ -1,0 +1,231 @@
+//! Reads one value of a record, whichever form its format gives it.
+
+use super::Fields;
+use crate::row::cast::cast;
+use crate::row::layout::{Column, Notation, Rules, Typing, is_null_word};
+use crate::row::time::{self, DAY_MICROS};
+use crate::row::{Value, ValueResult, text, types};
+use arrow::datatypes::DataType;
+use serde::Deserialize;
+use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
+use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
+use serde_json::value::RawValue;
+use std::fmt;
+use std::ops::Range;
+use tidegate_connectors::late_type::STRUCT_NAME;
+
+const INFERENCE_ADVICE: &str =
+    "; the type comes from the first 5,000 rows, so declare the columns with CREATE TABLE";
+
+/// As milliseconds, these are the times from 1653 to 2286. As microseconds, they would all be within months of 1970.
+const LIKELY_MILLIS: Range<i64> = -10_000_000_000_000..10_000_000_000_000;
+/// The milliseconds of 9999-12-31, which databases use for "never".
+const NEVER_MILLIS: Range<i64> = 253_402_214_400_000..253_402_300_800_000;
+
+/// Reads the value of one column.
+#[derive(Clone, Copy)]
+pub(super) struct Cell<'a> {
+    pub column: &'a Column,
+    pub rules: &'a Rules,
+}
+
+impl Cell<'_> {
+    fn finish<E: Error>(self, value: ValueResult) -> Result<Value, E> {
+        match value {
+            Ok(value) => Ok(value),
+            Err(_) if self.rules.ignores_errors => Ok(Value::Null),
+            Err(reason) if self.is_inferred() => Err(E::custom(reason + INFERENCE_ADVICE)),
+            Err(reason) => Err(E::custom(reason)),
+        }
+    }
+
+    fn is_inferred(self) -> bool {
+        self.rules.typing != Typing::Declared
+    }
+
+    fn of_integer(self, number: i64) -> ValueResult {
+        let data_type = &self.column.data_type;
+        let micros = match data_type {
+            DataType::Int64 => return Ok(Value::Int(number)),
+            time if time.is_temporal() && self.is_inferred() => None,
+            DataType::Timestamp(..) => Some(self.micros_of(number)),
+            DataType::Date32 => Some(number.saturating_mul(DAY_MICROS)),
+            other => return cast(&Value::Int(number), &DataType::Int64, other),
+        };
+
+        match micros.map(time::checked) {
+            Some(Ok(micros)) => Ok(time::value_at(micros, data_type)),
+            _ => Err(text::invalid(&number.to_string(), data_type)),
+        }
+    }
+
+    /// Converts a timestamp without a unit. It has milliseconds, except that Debezium takes the unit of the database's column.
+    fn micros_of(self, number: i64) -> i64 {
+        let as_millis = number.saturating_mul(1000);
+        if !self.rules.is_from_debezium {
+            return as_millis;
+        }
+
+        let is_millis = if self.column.data_type == types::FINE_TIMESTAMP {
+            LIKELY_MILLIS.contains(&number) || NEVER_MILLIS.contains(&number)
+        } else {
+            time::checked(as_millis).is_ok()
+        };
+        if is_millis { as_millis } else { time::checked(number).unwrap_or(number.div_euclid(1000)) }
+    }
+
+    /// Returns `true` if the type that the first rows have suggested would lose a part of this text.
+    fn would_cut(self, text: &str) -> bool {
+        let word = text.trim_ascii();
+        match &self.column.data_type {
+            DataType::Date32 => time::parse_leniently(word).is_some_and(|at| at % DAY_MICROS != 0),
+            number if number.is_numeric() => text::is_code(word),
+            _ => false,
+        }
+    }
+
+    /// Keeps a record or list as JSON, if the column is text.
+    fn of_nested<'de, D: Deserializer<'de>>(self, input: D) -> Result<Value, D::Error> {
+        let json = serde_json::Value::deserialize(input)?;
+        self.visit_str(&json.to_string())
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for Cell<'_> {
+    type Value = Value;
+
+    fn deserialize<D: Deserializer<'de>>(self, input: D) -> Result<Value, D::Error> {
+        match self.rules.notation {
+            Notation::Csv => input.deserialize_str(self),
+            _ => input.deserialize_option(self),
+        }
+    }
+}
+
+impl<'de> Visitor<'de> for Cell<'_> {
+    type Value = Value;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&types::name(&self.column.data_type))
+    }
+
+    fn visit_some<D: Deserializer<'de>>(self, input: D) -> Result<Value, D::Error> {
+        let is_json = self.rules.notation == Notation::Json;
+        match (&self.column.data_type, self.column.parts) {
+            (DataType::Struct(_), Some(parts)) => {
+                input.deserialize_struct(STRUCT_NAME, parts.names, self)
+            }
+            (DataType::List(_), _) => input.deserialize_seq(self),
+            (DataType::Boolean, _) => input.deserialize_bool(self),
+            // A format would make the number 501 of the text "00501".
+            (DataType::Int64 | DataType::Float64, _) if self.is_inferred() => {
+                input.deserialize_any(self)
+            }
+            (DataType::Float32 | DataType::Float64, _) => input.deserialize_f64(self),
+            (whole, _) if whole.is_integer() && !self.rules.ignores_errors => {
+                input.deserialize_i64(self)
+            }
+            // As a float, it would lose digits.
+            (DataType::Decimal128(..), _) if is_json => {
+                self.visit_str(Box::<RawValue>::deserialize(input)?.get().trim_matches('"'))
+            }
+            (DataType::Utf8, _) => input.deserialize_str(self),
+            (time, _) if time.is_temporal() && self.rules.has_schema => input.deserialize_str(self),
+            _ if is_json => input.deserialize_any(self),
+            (DataType::Binary, _) => input.deserialize_bytes(self),
+            // Formats with a schema give a time as text, whatever its unit.
+            _ => input.deserialize_str(self),
+        }
+    }
+
+    fn visit_none<E: Error>(self) -> Result<Value, E> {
+        Ok(Value::Null)
+    }
+
+    fn visit_unit<E: Error>(self) -> Result<Value, E> {
+        Ok(Value::Null)
+    }
+
+    fn visit_bool<E: Error>(self, value: bool) -> Result<Value, E> {
+        if self.column.data_type == DataType::Boolean {
+            Ok(Value::Bool(value))
+        } else {
+            self.visit_str(&value.to_string())
+        }
+    }
+
+    fn visit_i64<E: Error>(self, number: i64) -> Result<Value, E> {
+        self.finish(self.of_integer(number))
+    }
+
+    fn visit_u64<E: Error>(self, number: u64) -> Result<Value, E> {
+        self.visit_i128(number.into())
+    }
+
+    fn visit_i128<E: Error>(self, number: i128) -> Result<Value, E> {
+        i64::try_from(number)
+            .map_or_else(|_| self.visit_str(&number.to_string()), |number| self.visit_i64(number))
+    }
+
+    fn visit_f64<E: Error>(self, number: f64) -> Result<Value, E> {
+        match &self.column.data_type {
+            float if float.is_floating() => {
+                self.finish(cast(&number.into(), &DataType::Float64, float))
+            }
+            _ => self.visit_str(&format!("{number:?}")),
+        }
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<Value, E> {
+        let is_csv = self.rules.notation == Notation::Csv;
+        if is_csv && (text.is_empty() || self.rules.null_text.as_deref() == Some(text)) {
+            return Ok(Value::Null);
+        }
+        if let DataType::Timestamp(..) = self.column.data_type
+            && let Ok(millis) = text.parse()
+        {
+            return self.visit_i64(millis);
+        }
+        if self.is_inferred() && self.would_cut(text) {
+            return self.finish(Err(text::invalid(text, &self.column.data_type)));
+        }
+
+        match text::parse(text, &self.column.data_type) {
+            Err(_) if is_csv && is_null_word(text) => Ok(Value::Null),
+            parsed => self.finish(parsed),
+        }
+    }
+
+    fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<Value, E> {
+        match str::from_utf8(bytes) {
+            _ if self.column.data_type == DataType::Binary => Ok(bytes.into()),
+            Ok(text) => self.visit_str(text),
+            Err(_) => self.finish(Err("it is not UTF-8 text".to_owned())),
+        }
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, fields: A) -> Result<Value, A::Error> {
+        match (&self.column.data_type, self.column.parts) {
+            (DataType::Struct(_), Some(parts)) => {
+                Ok(Value::list(Fields(parts).visit_map(fields)?.values))
+            }
+            _ => self.of_nested(MapAccessDeserializer::new(fields)),
+        }
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Value, A::Error> {
+        // Version 0.1.1 wrote bytes like this in 'json-confluent'.
+        if self.column.data_type == DataType::Binary {
+            return Ok(Vec::<u8>::deserialize(SeqAccessDeserializer::new(list))?[..].into());
+        }
+        let (DataType::List(_), Some(parts)) = (&self.column.data_type, self.column.parts) else {
+            return self.of_nested(SeqAccessDeserializer::new(list));
+        };
+
+        let mut items = Vec::new();
+        while let Some(item) = list.next_element_seed(Cell { column: &parts.columns[0], ..self })? {
+            items.push(item);
+        }
+        Ok(Value::list(items))
+    }
+}

@@ -1,0 +1,316 @@
+//! The parameters of steps with state. They decide whether an edited query may resume, and tell its user what it then lacks.
+//!
+//! A parameter that differs makes the state useless. A [loss](Effect::Loss) leaves it usable, but some results inexact. Both are
+//! refused, unless the user allows non-restored state. Checkpoints contain the names and values of parameters.
+
+use super::columns::Id;
+use super::flow::{Demand, Wanted};
+use super::reader::{Reader, THE_RESULT};
+use super::{Planner, Relation};
+use crate::job::source_uid;
+use crate::operators::calc::{FineTimes, MICROSECONDS, MILLISECONDS};
+use crate::operators::slots::Slots;
+use crate::operators::stateful::Timing;
+use crate::problem::PlanResult;
+use crate::row::types;
+use arrow::datatypes::TimeUnit;
+use datafusion_expr::Expr;
+use std::collections::BTreeSet;
+use tidegate::operator::StateParameters;
+use tidegate_engine::checkpoint::{Effect, SavedParameters};
+
+/// The start of the name of a parameter that each aggregate has.
+const AGGREGATE: &str = "type in ";
+const RESULT: &str = "result";
+const NEW_JOB: &str = "start a new job with a new target";
+
+/// The part of its input's past on which the results of a step depend.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Memory {
+    Nothing,
+    /// Results are right again after a window, or with the next change of a row.
+    Recent,
+    Everything,
+}
+
+pub fn of_kind(kind: &str, timing: Timing) -> StateParameters {
+    StateParameters::of_kind(&format!("{kind} {timing}"))
+}
+
+impl Planner<'_> {
+    /// Returns parameters that compare those which a step had with its present form.
+    fn review(
+        &self,
+        demand: &Demand,
+        review: impl Fn(&SavedParameters) -> Vec<Effect> + Send + Sync + 'static,
+    ) -> StateParameters {
+        let uid = format!("{}{}", self.prefix, demand.uid);
+        StateParameters::default()
+            .reviewed(move |restored| restored.parameters_of(&uid).map(&review).unwrap_or_default())
+    }
+
+    /// Returns the parameters that all steps have, for one that needs so much of the past of `sources`.
+    pub(super) fn step_parameters(
+        &self,
+        demand: &Demand,
+        sources: &[String],
+        memory: Memory,
+    ) -> StateParameters {
+        let parameters = self.late_start(demand, sources, memory).auxiliary();
+        let Some(reader) = &demand.reader else { return parameters };
+
+        // A new reader would get updates of rows that it has never seen.
+        let is_new_order = reader.is_new_order;
+        let accepts = move |saved: &str| is_new_order && saved.starts_with(THE_RESULT);
+        let parameters = parameters.changeable("reader", &reader.description, accepts);
+        let Some(result) = reader.result.clone() else { return parameters };
+
+        // The old version of a row would be judged by the new text.
+        parameters.changeable(RESULT, &result, |_| true).and(self.review(demand, move |saved| {
+            let changed = saved.get(RESULT).filter(|saved| **saved != result);
+            let loss = changed.map(|saved| Effect::Loss {
+                what: format!(
+                    "wrote its rows {saved} and now writes them {result}, so some rows in the target may never change again"
+                ),
+                way_out: format!("change that back, {NEW_JOB}"),
+            });
+            loss.into_iter().collect()
+        }))
+    }
+
+    /// Notices a new step whose source continues from a saved position.
+    fn late_start(&self, demand: &Demand, sources: &[String], memory: Memory) -> StateParameters {
+        let uid = format!("{}{}", self.prefix, demand.uid);
+        let source_of =
+            |name: &String| (name.clone(), format!("{}{}", self.prefix, source_uid(name)));
+        let sources: Vec<_> = sources.iter().map(source_of).collect();
+
+        StateParameters::default().reviewed(move |restored| {
+            let begun = sources.iter().find(|(_, source)| restored.has_state_of(source));
+            let (None, Some((table, _))) = (restored.parameters_of(&uid), begun) else {
+                return Vec::new();
+            };
+
+            let what = format!("is new, and lacks the rows of '{table}' that the job has read already");
+            match memory {
+                Memory::Nothing => Vec::new(),
+                Memory::Recent => vec![Effect::Notice(what)],
+                Memory::Everything => {
+                    let way_out = format!(
+                        "declare '{table}' a second time, under another name, to read it from its start"
+                    );
+                    vec![Effect::Loss { what, way_out }]
+                }
+            }
+        })
+    }
+
+    /// Returns the parameters of one input, and makes the step its reader. `side` tells the inputs of a join apart.
+    pub(super) fn input_parameters(
+        &self,
+        demand: &Demand,
+        side: &str,
+        input: &Relation,
+        wanted: &mut Wanted,
+    ) -> PlanResult<StateParameters> {
+        let key = format!("({})", self.names_of(&wanted.keys));
+        let condition = format!("({})", self.names_of(&input.filters));
+        let kind = if input.traits.changes { "changes" } else { "new rows" };
+        let mut parameters = StateParameters::default()
+            .fixed(&format!("{side}key"), &key)
+            .fixed(&format!("{side}input"), kind);
+
+        parameters = parameters.and(self.key_precision(side, &wanted.keys)?);
+        for value in &wanted.keys {
+            let name = format!("type of {side}key {}", self.name_of(value));
+            parameters = parameters.fixed(&name, types::name(&self.type_of(value)?));
+        }
+        if let Some(time) = &wanted.time {
+            parameters = parameters.fixed(&format!("{side}event time"), self.name_of(&time.value));
+        }
+
+        // With another condition, a step would be asked to take back rows that it never got. And of several steps with one
+        // name, only their inputs tell which is which.
+        let name = demand.uid.rsplit_once('#').map_or(&*demand.uid, |(name, _)| name);
+        let is_namesake = self.uids.get(name) > Some(&1);
+        let may_change = !input.traits.changes && !is_namesake;
+        let may_move = side.is_empty() && !is_namesake;
+        parameters = parameters
+            .changeable(&format!("{side}WHERE"), &condition, move |_| may_change)
+            .changeable(&format!("{side}table"), &input.traits.tables, move |_| may_move);
+
+        let description = format!("'{}' by {key} where {condition}", demand.uid);
+        wanted.reader = Reader::storing(description, demand.is_counted());
+
+        let name = format!("{side}WHERE");
+        Ok(parameters.and(self.review(demand, move |saved| {
+            let changed = saved.get(&name).filter(|saved| **saved != condition);
+            let notice = changed.map(|saved| {
+                Effect::Notice(format!(
+                    "keeps the rows that met {saved}, and applies {condition} to new ones"
+                ))
+            });
+            notice.into_iter().collect()
+        })))
+    }
+
+    /// Returns the slots for the columns that a step stores. A column may be new, unless it is `required`.
+    pub(super) fn stored(
+        &self,
+        demand: &Demand,
+        ids: &[Id],
+        required: &BTreeSet<Id>,
+        side: &str,
+    ) -> (Slots, StateParameters) {
+        let quoted = |id: &Id| format!("`{}`", self.columns[*id].name);
+        let names: Vec<String> = ids.iter().map(quoted).collect();
+
+        // Over rows that change, a new condition has its own refusal, which can be overruled without dropping the state.
+        let is_required = |id: &&Id| {
+            required.contains(id) || demand.reader.is_none() && demand.filtered.contains(id)
+        };
+        let required: Vec<String> = ids.iter().filter(is_required).map(quoted).collect();
+        let has_required = move |saved: &str| required.iter().all(|name| saved.contains(name));
+
+        let row = format!("stored {side}row");
+        let list = format!("({})", names.join(", "));
+        let mut parameters = StateParameters::default().changeable(&row, list, has_required);
+        for column in ids.iter().map(|id| &self.columns[*id]) {
+            parameters = parameters
+                .fixed(&format!("type of {}", column.name), types::name(&column.data_type));
+        }
+
+        let review = self.review(demand, move |saved| {
+            let Some(stored) = saved.get(&row) else { return Vec::new() };
+            let added = names.iter().filter(|name| !stored.contains(*name));
+            let notices = added.map(|name| {
+                Effect::Notice(format!(
+                    "didn't store {name}, which is NULL for the rows that it has already"
+                ))
+            });
+            notices.collect()
+        });
+
+        let slots = Slots::new(ids.iter().map(|id| self.columns[*id].name.clone()).collect());
+        (slots, parameters.and(review))
+    }
+
+    /// Returns the parameters of aggregates, which are given by their results and the types of their arguments.
+    pub(super) fn aggregate_parameters(
+        &self,
+        demand: &Demand,
+        aggregates: &[(Id, String)],
+        has_windows: bool,
+    ) -> StateParameters {
+        let mut parameters = StateParameters::default();
+        let mut present = Vec::new();
+        for (result, argument_type) in aggregates {
+            let name = &self.columns[*result].name;
+            parameters = parameters.fixed(&format!("{AGGREGATE}{name}"), argument_type);
+            present.push((name.clone(), demand.filtered.contains(result)));
+        }
+
+        parameters.and(self.review(demand, move |saved| {
+            let stored: Vec<&str> =
+                saved.keys().filter_map(|name| name.strip_prefix(AGGREGATE)).collect();
+            let added = present.iter().filter(|(name, _)| !stored.contains(&name.as_str()));
+            let mut effects: Vec<_> =
+                added.map(|(name, is_filtered)| of_added(name, *is_filtered)).collect();
+
+            let dropped =
+                stored.iter().filter(|name| present.iter().all(|(kept, _)| kept != *name));
+            effects.extend(dropped.map(|name| of_dropped(name, has_windows)));
+            effects
+        }))
+    }
+
+    /// Returns the values of an input that a step looks for among those that it has stored: its key, and what is computed
+    /// again for the old version of a row. Other columns come back as an earlier step has stored them.
+    pub(super) fn compared_in(&self, input: &Relation, wanted: &Wanted) -> Vec<Expr> {
+        let is_computed_again =
+            |value: &&Expr| input.traits.changes && !matches!(value, Expr::Column(_));
+        wanted.keys.iter().chain(wanted.values.iter().filter(is_computed_again)).cloned().collect()
+    }
+
+    /// Returns the parameters that tell the precision of the times among `compared`: the values of its input that a step
+    /// compares with stored ones. If those were stored in milliseconds, the input is cut to that for good.
+    pub(super) fn precision_parameters(
+        &self,
+        demand: &Demand,
+        side: &str,
+        compared: &[Expr],
+        wanted: &mut Wanted,
+    ) -> PlanResult<StateParameters> {
+        let mut finest = None;
+        let mut columns = Vec::new();
+        for (column, value) in wanted.keys.iter().chain(&wanted.values).enumerate() {
+            let unit =
+                types::finest_unit(&self.type_of(value)?).filter(|_| compared.contains(value));
+            finest = finest.max(unit);
+            columns.extend((unit == Some(TimeUnit::Microsecond)).then_some(column));
+        }
+
+        let parameter = format!("{side}precision");
+        let parameters = StateParameters::default();
+        match finest {
+            None => return Ok(parameters.inherited(&parameter, MICROSECONDS, MICROSECONDS)),
+            Some(TimeUnit::Microsecond) => {}
+            Some(_) => return Ok(parameters.inherited(&parameter, MILLISECONDS, MILLISECONDS)),
+        }
+
+        let step = format!("{}{}", self.prefix, demand.uid);
+        let times = FineTimes { step, parameter: parameter.clone(), columns };
+        wanted.fine_times = Some(times.clone());
+
+        let what = format!(
+            "keeps the times in its {side}keys to milliseconds, as its saved state has them; for microseconds, {NEW_JOB}"
+        );
+        let review = self.review(demand, move |saved| {
+            times.are_cut(saved).then(|| Effect::Notice(what.clone())).into_iter().collect()
+        });
+        Ok(review.inherited(&parameter, MICROSECONDS, MILLISECONDS))
+    }
+
+    /// Returns the parameters that refuse a coarser type for a time in a key, whose stored values would never be found again.
+    fn key_precision(&self, side: &str, keys: &[Expr]) -> PlanResult<StateParameters> {
+        let mut parameters = StateParameters::default();
+        for key in keys {
+            let digits = match types::finest_unit(&self.type_of(key)?) {
+                None => continue,
+                Some(TimeUnit::Second) => "TIMESTAMP(0)",
+                Some(TimeUnit::Millisecond) => "TIMESTAMP(3)",
+                Some(_) => "TIMESTAMP(6)",
+            };
+            let is_widened = move |saved: &str| (saved, digits) == ("TIMESTAMP(3)", "TIMESTAMP(6)");
+            let name = format!("precision of {side}key {}", self.name_of(key));
+            parameters = parameters.changeable(&name, digits, is_widened);
+        }
+        Ok(parameters)
+    }
+}
+
+fn of_added(aggregate: &str, is_filtered: bool) -> Effect {
+    if !is_filtered {
+        return Effect::Notice(format!(
+            "didn't store {aggregate}, which is NULL for the windows and groups that it has already"
+        ));
+    }
+
+    Effect::Loss {
+        what: format!(
+            "didn't store {aggregate}, so a condition on that leaves out the windows and groups that it has already"
+        ),
+        way_out: format!("remove the condition, {NEW_JOB}"),
+    }
+}
+
+fn of_dropped(aggregate: &str, has_windows: bool) -> Effect {
+    if has_windows {
+        return Effect::Notice(format!("drops {aggregate} of its open windows"));
+    }
+
+    Effect::Loss {
+        what: format!("drops the running totals of {aggregate}, which no rollback brings back"),
+        way_out: format!("keep {aggregate} in the query"),
+    }
+}

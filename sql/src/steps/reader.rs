@@ -1,0 +1,55 @@
+//! The one that gets the rows of a step: a later step, a table or a program. What it does with changes decides what the step
+//! must remember.
+
+/// What a reader does with changing rows.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Use {
+    /// It passes each change on as it is.
+    Shows,
+    /// It writes changes under the key of the step, so it can delete a row of which it knows only that.
+    WritesByKey,
+    /// The same, and it needs no old versions.
+    WritesUpserts,
+    /// It keeps rows, and finds the old version of each change among them.
+    Stores,
+}
+
+/// The reader of one step.
+#[derive(Clone)]
+pub struct Reader {
+    /// Checkpoints contain this text.
+    pub description: String,
+    pub usage: Use,
+    /// It, or a reader after it, sums or ranks the rows. They would be wrong for good if one came twice.
+    pub counts: bool,
+    /// Describes the key and the condition with which the rows reach the result, if no step stores them before that.
+    pub result: Option<String>,
+    /// It only orders the changes of a result that version 0.1.1 wrote without it.
+    pub is_new_order: bool,
+}
+
+/// The description of the reader after the last step.
+pub const THE_RESULT: &str = "the result";
+
+impl Default for Reader {
+    fn default() -> Self {
+        Reader {
+            description: THE_RESULT.to_owned(),
+            usage: Use::Shows,
+            counts: false,
+            result: None,
+            is_new_order: false,
+        }
+    }
+}
+
+impl Reader {
+    /// Describes a step that stores rows.
+    pub fn storing(description: String, counts: bool) -> Self {
+        Reader { description, usage: Use::Stores, counts, ..Reader::default() }
+    }
+
+    pub fn has_key_of_step(&self) -> bool {
+        matches!(self.usage, Use::WritesByKey | Use::WritesUpserts)
+    }
+}
