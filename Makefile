@@ -3,7 +3,7 @@
 # Builds with all features go to a cache outside the checkout, so that a fresh clone need not compile RocksDB again.
 # `make demo` and `cargo` by hand share ./target instead. A CARGO_TARGET_DIR of your own wins everywhere.
 CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)
-ALL_FEATURES := install install-sql sql-programs test-sql sql-suites bench-sql manual pictures check test test-slow doc-examples sim valgrind chaos chaos-jobs chaos-kafka chaos-cluster chaos-life chaos-lakes chaos-changes demo-changes bench-changes demo-lake parquet-files bench-parquet backlog failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-real bench-flink bench-workers worker-memory growth growth-cluster handover-gap autoscale lint docs format clippy page tests house-rules deny advisories package semver upgrade-test dist dist-check dist-test
+ALL_FEATURES := install install-sql sql-programs test-sql chaos-sql sql-suites bench-sql manual pictures check test test-slow doc-examples sim valgrind chaos chaos-jobs chaos-kafka chaos-cluster chaos-life chaos-lakes chaos-changes demo-changes bench-changes demo-lake parquet-files bench-parquet backlog failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-real bench-flink bench-workers worker-memory growth growth-cluster handover-gap autoscale lint docs format clippy page tests house-rules deny advisories package semver upgrade-test dist dist-check dist-test
 $(ALL_FEATURES): export CARGO_TARGET_DIR := $(or $(CARGO_TARGET_DIR),$(CACHE)/tidegate/target)
 
 # RocksDB is linked as its project has compiled it, where that can be had; otherwise cargo compiles it.
@@ -120,18 +120,26 @@ doc-examples: setup ## Run the examples in the API documentation
 tests: setup ## Run all suites of tests, quick and slow, and the examples in the docs
 	@$(LOOP) tests
 
+# The second package asks for the features that the whole workspace would, so that nothing is compiled twice.
+SQL_UNITS := --profile ci --package tidegate-sql --package integration-tests --lib
 SQL_TESTS = TIDEGATE_PROGRAMS=$(CARGO_TARGET_DIR)/ci PYTHONDONTWRITEBYTECODE=1
+SQL_PYTHON = "$$(.ci/tool python sql-peers duckdb 'confluent-kafka~=2.16.0')/python"
 OUTSIDE = '$(or $($1),$(error name a copy of $2 outside this checkout: $1=path))'
 
 sql-programs: setup
 	cargo build $(ALL) --exclude engine-docs --bins --example long_haul --example own_functions --example nexmark
+	cargo test $(SQL_UNITS) --no-run
 
 test-sql: sql-programs ## Test SQL against DuckDB and Flink's recorded answers, with kills, edits, Kafka, PostgreSQL and a cluster
-	@$(SQL_TESTS) .ci/with-servers "$$(.ci/tool python duckdb duckdb)/python" -m unittest discover -v -s integration-tests/sql
+	cargo test $(SQL_UNITS) --quiet
+	@$(SQL_TESTS) .ci/with-servers $(SQL_PYTHON) -m unittest discover -v -s integration-tests/sql
+
+chaos-sql: sql-programs ## Compare QUERIES=n random queries with DuckDB, through a kill and an edit; SEED=n chooses others
+	@$(SQL_TESTS) .ci/with-servers $(SQL_PYTHON) -m unittest discover -s integration-tests/sql -p test_chaos.py
 
 sql-suites: sql-programs ## Renew Flink's answers, and run the queries in NEXMARK=path and SQLLOGICTEST=path
 	$(SQL_TESTS) python3 integration-tests/sql/test_functions.py
-	$(SQL_TESTS) "$$(.ci/tool python duckdb duckdb)/python" integration-tests/sql/nexmark.py $(call OUTSIDE,NEXMARK,nexmark/nexmark)
+	$(SQL_TESTS) $(SQL_PYTHON) integration-tests/sql/nexmark.py $(call OUTSIDE,NEXMARK,nexmark/nexmark)
 	$(SQL_TESTS) python3 integration-tests/sql/sqllogictest.py $(call OUTSIDE,SQLLOGICTEST,gregrahn/sqllogictest)
 
 s3: setup ## Test checkpoints in S3 against a server of this machine (moto, installed into the cache)

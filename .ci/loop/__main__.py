@@ -124,7 +124,7 @@ def plan_check(machine: Machine) -> dict[str, Action]:
     steps = {name: make(machine, BY_NAME[name]) for name in ("format", "clippy")}
     steps["unit, house"] = run
 
-    # SQL has no unit tests: all of its tests run its program.
+    # The unit tests of SQL run with its other tests, because only those compile DataFusion.
     if "sql" in changes.folders():
         steps |= plan(machine, [BY_NAME["test-sql"]])
     return steps

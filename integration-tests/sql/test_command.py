@@ -11,7 +11,7 @@ FLIGHTS = f"'{ROOT}/examples/data/flights-2013-01.csv'"
 FOLLOWED = files("events", "csv", ", 'source.monitor-interval' = '1 s'")
 TABLES = f"""CREATE TABLE e (k STRING, n INT, t TIMESTAMP(3)) {FOLLOWED} CREATE TABLE o (n BIGINT) {files("o", "csv")}
 """
-ROWS = "'" + saved("n,s,t\n2,7,2024-01-01\n0,x,\n", "rows.csv") + "'"
+ROWS = "'" + saved("n,s,t\n2,07,2024-01-01\n0,x,\n", "rows.csv") + "'"
 
 MISTAKES = {
     "SELECT kk FROM e": "line 2, column 8: unknown column 'kk'",

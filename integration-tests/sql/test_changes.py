@@ -1,0 +1,210 @@
+"""A target equals the query over its sources, also where those change."""
+
+import os
+import subprocess
+import unittest
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from engines import ROOT, SQL, answer, attempt, counted, files, folder, run, saved, wait_until
+from random_tables import SERVERS, Broker
+from test_connectors import BOUNDED, drop_slot, sql, unique
+
+UPSERTS = "'connector' = 'upsert-kafka', 'key.format' = 'json', 'value.format' = 'json'"
+DEBEZIUM = "'connector' = 'kafka', 'format' = 'debezium-json'"
+PLAIN = "'connector' = 'kafka', 'format' = 'json'"
+PAIRS = "k BIGINT PRIMARY KEY, v BIGINT"
+
+
+def query(statement: str) -> list[str]:
+    return subprocess.check_output(["psql", "-qXAt", "-c", statement, os.environ["TIDEGATE_POSTGRES"]], text=True).split()
+
+
+class WithTables(unittest.TestCase):
+    def setUp(self) -> None:
+        self.broker = Broker()
+        self.addCleanup(self.broker.clean)
+        self.topics: dict[str, str] = {}
+
+    def topic(self, name: str, columns: str, options: str) -> str:
+        """Creates a topic, and returns the declaration of its table."""
+        self.topics[name] = self.broker.create(name)
+        place = f"{SERVERS}, 'topic' = '{self.topics[name]}', 'scan.startup.mode' = 'earliest-offset'"
+        return f"CREATE TABLE {name} ({columns}) WITH ({options}, {place});"
+
+    def send(self, name: str, *messages: tuple[int, object]) -> None:
+        for key, value in messages:
+            self.broker.send(self.topics[name], key, value)
+        self.assertEqual(self.broker.producer.flush(60), 0)
+
+    def upsert(self, name: str, *rows: tuple[int, object]) -> None:
+        self.send(name, *((key, None if value is None else {"k": key, "v": value}) for key, value in rows))
+
+    def database(self, columns: str) -> str:
+        name = unique()
+        sql(f"CREATE TABLE {name} ({columns})")
+        self.addCleanup(sql, f"DROP TABLE {name}; DROP PUBLICATION IF EXISTS {name}")
+        self.addCleanup(drop_slot, name)
+        return name
+
+    @contextmanager
+    def running(self, script: str, *options: str) -> Iterator[subprocess.Popen[str]]:
+        self.log = folder() / "log"
+        command = [SQL, saved(script), f"--checkpoint-dir={folder()}", "--checkpoint-interval=100", *options]
+        with self.log.open("w") as log, subprocess.Popen(command, stdout=log, stderr=log, cwd=ROOT, text=True) as job:
+            try:
+                yield job
+            finally:
+                job.kill()
+
+    def wait_for_line(self, job: subprocess.Popen[str], line: str) -> None:
+        wait_until(lambda: job.poll() is not None or line in self.log.read_text())
+        self.assertIn(line, self.log.read_text())
+
+
+def postgres(connector: str, table: str) -> str:
+    slot = f", 'slot.name' = '{table}'" if connector == "postgres-cdc" else ""
+    return f"WITH ('connector' = '{connector}', 'url' = '${{TIDEGATE_POSTGRES}}', 'table-name' = '{table}'{slot});"
+
+
+class Changes(WithTables):
+    def test_a_join_by_the_clock_waits_for_its_table(self) -> None:
+        events = self.topic("e", "k BIGINT", PLAIN)
+        self.send("e", *((key, {"k": key}) for key in range(1000)))
+        upserts = self.topic("t", PAIRS, UPSERTS)
+        self.upsert("t", *((key, 1) for key in range(1000)))
+        table = self.database(PAIRS)
+        sql(f"INSERT INTO {table} SELECT generate_series(0, 999), 1")
+
+        join = "SELECT sum(v) AS n FROM e JOIN t FOR SYSTEM_TIME AS OF PROCTIME() ON e.k = t.k"
+        for declared in (upserts, f"CREATE TABLE t ({PAIRS}) {postgres('postgres-cdc', table)}"):
+            with self.running(events + declared + join, "--format=json", "--parallelism=3") as job:
+                self.wait_for_line(job, '"after":{"n":1000}')
+
+        bounded = (events + upserts).replace("');", f"'{BOUNDED});")
+        self.assertEqual(answer(bounded + join, "--parallelism=3"), counted([[1000]]))
+
+    def test_a_copy_loses_no_deletion_to_a_time_to_live(self) -> None:
+        source, target = self.database(PAIRS), self.database(PAIRS)
+        sql(f"INSERT INTO {source} VALUES (1, 10), (2, 20)")
+        script = f"""SET 'table.exec.state.ttl' = '1 ms'; CREATE TABLE s ({PAIRS}) {postgres("postgres-cdc", source)}
+            CREATE TABLE o ({PAIRS}) {postgres("jdbc", target)} INSERT INTO o SELECT * FROM s WHERE v > 5"""
+
+        with self.running(script):
+            wait_until(lambda: query(f"SELECT k FROM {target} ORDER BY k") == ["1", "2"])
+            sql(f"DELETE FROM {source} WHERE k = 1; UPDATE {source} SET v = 0")
+            wait_until(lambda: not query(f"SELECT k FROM {target}"))
+
+    def test_a_time_to_live_counts_no_row_twice(self) -> None:
+        table = self.topic("s", PAIRS, UPSERTS)
+        script = f"SET 'table.exec.state.ttl' = '1 ms'; {table} SELECT count(*) AS n, sum(v) AS s FROM s"
+        self.upsert("s", (1, 100), (2, 10))
+
+        with self.running(script, "--format=json") as job:
+            self.wait_for_line(job, '"after":{"n":2,"s":110}')
+            self.upsert("s", (1, 101))
+            self.wait_for_line(job, '"after":{"n":2,"s":111}')
+
+    def test_a_key_that_is_not_that_of_the_source_is_an_error(self) -> None:
+        table = self.topic("s", "k BIGINT, m STRING PRIMARY KEY", DEBEZIUM + BOUNDED)
+        row = {"k": 1, "m": "a"}
+        self.send("s", (1, {"op": "c", "after": row, "source": {}}), (1, {"op": "d", "before": row, "source": {}}))
+
+        ended = attempt(table + "SELECT * FROM s")
+        self.assertEqual(ended.returncode, 1)
+        self.assertRegex(ended.stderr, r"\(k\).*\(m\)|\(m\).*\(k\)")
+
+    def test_microseconds_are_copied(self) -> None:
+        columns = "k BIGINT, t TIMESTAMP(6), PRIMARY KEY (k, t)"
+        source, target = self.database(columns), self.database(columns)
+        times = [f"2024-01-01 10:00:00.{fraction}" for fraction in ("000100", "000200", "123456")]
+        sql(f"INSERT INTO {source} SELECT 1, unnest(ARRAY{times})::timestamp")
+        tables = f"""CREATE TABLE s ({columns}) {postgres("postgres-cdc", source)}
+            CREATE TABLE o ({columns}) {postgres("jdbc", target)}"""
+
+        with self.running(tables + "INSERT INTO o SELECT * FROM s"):
+            wait_until(lambda: query(f"SELECT count(*) FROM {source} NATURAL JOIN {target}") == ["3"])
+        self.assertEqual(answer(tables + "SELECT t FROM o ORDER BY t DESC LIMIT 1"), counted([[times[2]]]))
+
+    def test_late_rows_count_in_batch_mode_and_get_a_warning_otherwise(self) -> None:
+        rows = saved("".join(f"{(number * 7919) % 100_000 * 1000}\n" for number in range(100_000)), "rows.csv")
+        script = f"""CREATE TABLE e (t TIMESTAMP(3), WATERMARK FOR t AS t) {files(rows, "csv")}
+            SELECT sum(n) FROM (SELECT count(*) AS n FROM e GROUP BY TUMBLE(t, INTERVAL '1' HOUR))"""
+
+        self.assertEqual(answer("SET 'execution.runtime-mode' = 'batch';" + script), counted([[100_000]]))
+        self.assertIn("came later than the WATERMARK", attempt(script, "--source-rate=50000").stderr)
+
+    def test_changes_that_we_write_are_read_back(self) -> None:
+        table = self.topic("o", PAIRS, DEBEZIUM + BOUNDED)
+        numbers = ", ".join(f"({number % 50})" for number in range(500))
+        run(f"{table} INSERT INTO o SELECT n, count(*) FROM (VALUES {numbers}) AS v (n) GROUP BY n", "--parallelism=3")
+
+        self.assertEqual(answer(table + "SELECT * FROM o"), counted([key, 10] for key in range(50)))
+        places = {(message.key(), message.partition()) for message in self.broker.read([self.topics["o"]])}
+        self.assertEqual(len(places), 50)
+
+    def test_the_clock_stands_only_in_the_last_columns_of_changes(self) -> None:
+        tables = self.topic("s", f"{PAIRS}, t TIMESTAMP(3)", UPSERTS + BOUNDED)
+        tables += self.topic("o", "k BIGINT PRIMARY KEY, t TIMESTAMP(3)", UPSERTS + BOUNDED)
+        self.upsert("s", (1, 2), (2, 2))
+
+        refused = attempt(tables + "INSERT INTO o SELECT k, t FROM s WHERE t > NOW() - INTERVAL '3' SECOND")
+        self.assertIn("can't be used on rows that change", refused.stderr)
+
+        run(tables + "INSERT INTO o SELECT a.k, NOW() FROM s a JOIN s b ON a.v = b.k")
+        self.assertEqual(answer(tables + "SELECT k, YEAR(t) > 2000 FROM o"), counted([[1, True], [2, True]]))
+
+    def test_a_sum_of_floats_recovers(self) -> None:
+        table = self.topic("s", "k BIGINT PRIMARY KEY, v DOUBLE", UPSERTS)
+        self.upsert("s", (1, 1.5), (2, 1e20), (2, "NaN"), (2, 2.25))
+
+        with self.running(table + "SELECT sum(v) AS s FROM s", "--format=json") as job:
+            self.wait_for_line(job, '"after":{"s":3.75}')
+
+    def test_half_an_update_fails_no_job(self) -> None:
+        tables = self.topic("s", PAIRS, UPSERTS + BOUNDED) + self.topic("o", PAIRS, UPSERTS + BOUNDED)
+        self.upsert("s", *((1, value) for value in range(100)))
+
+        run(tables + "INSERT INTO o SELECT 0, 100 / count(*) FROM (SELECT v FROM s GROUP BY v)", "--parallelism=3")
+        self.assertEqual(answer(tables + "SELECT v FROM o"), counted([[100]]))
+
+    def test_updates_through_a_join_write_no_tombstones(self) -> None:
+        tables = "".join(self.topic(name, PAIRS, UPSERTS + BOUNDED) for name in "sto")
+        self.upsert("t", *((key, key) for key in range(7)))
+        self.upsert("s", *((number % 750, number % 7) for number in range(5000)))
+
+        run(tables + "INSERT INTO o SELECT s.k, t.v FROM s JOIN t ON s.v = t.k", "--parallelism=3")
+        self.assertEqual(answer(tables + "SELECT * FROM o"), answer(tables + "SELECT * FROM s"))
+        self.assertEqual([message.key() for message in self.broker.read([self.topics["o"]]) if not message.value()], [])
+
+    def test_an_odd_key_has_no_partner_in_a_lookup(self) -> None:
+        code = "123e4567-e89b-12d3-a456-426614174000"
+        for stored, declared, present, found, odd in [
+            ("varchar(3)", "STRING", "'EUR'", "'EUR'", "'EURO'"),
+            ("char(5)", "STRING", "'ab'", "'ab'", "'abcdefg'"),
+            ("uuid", "STRING", f"'{code}'", f"'{code.upper()}'", "''"),
+            ("integer", "BIGINT", "7", "7", "3000000000"),
+        ]:
+            with self.subTest(stored):
+                table = self.database(f"k {stored} PRIMARY KEY, v BIGINT")
+                sql(f"INSERT INTO {table} VALUES ({present}, 1)")
+                script = f"""CREATE TABLE t (k {declared} PRIMARY KEY, v BIGINT) {postgres("jdbc", table)}
+                    SELECT n, v FROM (VALUES (1, {found}), (2, {odd})) AS e (n, x)
+                    LEFT JOIN t FOR SYSTEM_TIME AS OF PROCTIME() ON k = x"""
+                self.assertEqual(answer(script), counted([[1, 1], [2, None]]))
+
+    def test_raw_writes_null_as_null(self) -> None:
+        raw = "'connector' = 'kafka', 'format' = 'raw', 'key.format' = 'raw', 'key.fields' = 'k'"
+        table = self.topic("o", "k STRING, v STRING", raw + ", 'value.fields-include' = 'EXCEPT_KEY'")
+
+        run(table + "INSERT INTO o VALUES ('', CAST(NULL AS STRING)), (CAST(NULL AS STRING), '')")
+        written = {(message.key(), message.value()) for message in self.broker.read([self.topics["o"]])}
+        self.assertEqual(written, {(b"", None), (None, b"")})
+
+    def test_debezium_has_its_default_units_of_time(self) -> None:
+        table = self.topic("s", "k BIGINT PRIMARY KEY, t TIMESTAMP(6), m TIMESTAMP(3), d DATE", DEBEZIUM + BOUNDED)
+        row = {"k": 1, "t": 1718454896123456, "m": 1718454896123, "d": 19889}
+        self.send("s", (1, {"op": "c", "after": row, "source": {}}))
+
+        expected = ["2024-06-15 12:34:56.123456", "2024-06-15 12:34:56.123", "2024-06-15"]
+        self.assertEqual(answer(table + "SELECT t, m, d FROM s"), counted([expected]))

@@ -1,0 +1,191 @@
+"""Random queries over random changes give DuckDB's rows, through a kill, a rescale and an edit.
+
+One job runs a round of queries. QUERIES and SEED in the environment choose other rounds than the two of each run.
+"""
+
+import importlib
+import os
+import random
+import re
+import subprocess
+import unittest
+from collections import Counter
+from dataclasses import dataclass
+
+from engines import ROOT, SQL, folder, saved, wait_until
+from random_queries import Query, random_query
+from random_tables import COLUMNS, FIRST_MARK, Broker, Row, Sources, Table, Target, read_all
+from test_connectors import sql
+
+QUERIES_OF_A_ROUND = 20
+COPY = Query("SELECT k, g, v, w FROM d", ())
+
+# The target of the copy has a row with this key from the start, and its topic begins with the row's deletion.
+OLD_KEY = 77
+
+
+@dataclass
+class Statement:
+    target: Target
+    first: Query
+    present: Query
+
+
+class Oracle:
+    """DuckDB, with the rows of the sources at one moment."""
+
+    def __init__(self, tables: dict[str, Table], early_keys: set[int | None]) -> None:
+        self.database = importlib.import_module("duckdb").connect()
+        self.database.sql("SET default_null_order = 'nulls_first_on_asc_last_on_desc'")
+        for name, table in tables.items():
+            self.database.sql(f"CREATE TABLE {name} ({COLUMNS}, is_early BOOLEAN)")
+            rows = [(*row, key in early_keys) for key, row in table.items()]
+            self.database.executemany(f"INSERT INTO {name} VALUES (?, ?, ?, ?, ?)", rows)
+
+    def rows(self, query: object) -> Table:
+        return {row[0]: row for row in self.database.sql(str(query)).fetchall()}
+
+
+def is_right_or_null(found: Row | None, expected: Row | None) -> bool:
+    if found is None or expected is None:
+        return found == expected
+    return all(value in (None, right) for value, right in zip(found, expected, strict=True))
+
+
+class Round:
+    def __init__(self, seed: int, counts: Counter[str]) -> None:
+        self.dice = random.Random(seed)
+        self.counts = counts
+        self.broker = Broker()
+        self.sources = Sources(self.broker, self.dice)
+        self.options = [f"--checkpoint-dir={folder()}", f"--savepoint-dir={folder()}", "--checkpoint-interval=300"]
+        self.log = folder() / "log"
+
+        self.statements = []
+        for number in range(QUERIES_OF_A_ROUND):
+            query = random_query(self.dice) if number else COPY
+            target = Target(f"q{number}", self.dice.choice(Target.KINDS) if number else "jdbc", self.broker)
+            self.statements.append(Statement(target, query, query))
+        self.targets = [statement.target for statement in self.statements]
+
+    def script(self) -> str:
+        marks = " UNION ALL ".join(f"SELECT k FROM {name} WHERE k >= {FIRST_MARK}" for name in "aud")
+        lines = [self.sources.declarations(), "CREATE TABLE marks (k BIGINT) WITH ('connector' = 'print');"]
+        lines += [f"INSERT INTO marks {marks};"]
+        lines += [f"{one.target.declaration()} INSERT INTO {one.target.name} {one.present};" for one in self.statements]
+        return "\n".join(lines)
+
+    def run_until(self, marks: list[int], restore: str | None, is_killed: bool = False) -> str | None:
+        """Runs the job until it has read some marks. Returns its savepoint, unless it has failed or been killed."""
+        command = [SQL, saved(self.script()), f"--parallelism={self.dice.choice([1, 3])}", *self.options]
+        command += [f"--restore={restore}"] if restore else []
+
+        def has_marks() -> bool:
+            return all(f"[{mark}]" in self.log.read_text() for mark in marks)
+
+        with self.log.open("w") as log, subprocess.Popen(command, stdout=log, stderr=log, cwd=ROOT) as job:
+            try:
+                wait_until(lambda: job.poll() is not None or has_marks())
+                if is_killed:
+                    self.change_until_checkpoint(job)
+            finally:
+                job.kill() if is_killed else job.terminate()
+
+        stopped = re.search(r"savepoint: (\S+)", self.log.read_text())
+        return stopped[1] if stopped and has_marks() else None
+
+    def change_until_checkpoint(self, job: subprocess.Popen[bytes]) -> None:
+        """Leaves the job with changes before and after its last checkpoint."""
+        state = self.options[0].partition("=")[2]
+        self.sources.change(100)
+        wait_until(lambda: job.poll() is not None or any("_metadata" in names for _, _, names in os.walk(state)))
+        assert job.poll() is None, self.log.read_text()
+        self.sources.change(100)
+
+    def run_through_kill(self) -> str:
+        sql(f"INSERT INTO {self.targets[0].place} (k) VALUES ({OLD_KEY})")
+        self.sources.put("d", OLD_KEY, None)
+        self.sources.change(100)
+        self.run_until(self.sources.mark(), None, is_killed=True)
+
+        savepoint = self.run_until(self.sources.mark(), "latest")
+        assert savepoint, self.log.read_text()
+        return savepoint
+
+    def run_edited(self, savepoint: str) -> None:
+        """Edits all queries, and takes back those edits that the job refuses."""
+        for statement in self.statements:
+            # The old versions in files would be computed by the new text, so they cancel nothing.
+            if statement.target.kind != "files":
+                statement.present = statement.first.edited(self.dice)
+
+        self.sources.change(100)
+        marks = self.sources.mark()
+        while not self.run_until(marks, savepoint):
+            refusal = self.log.read_text().rpartition("error")[2]
+            refused = [one for one in self.edited() if re.search(rf"\b{one.target.name}\b", refusal)]
+            assert refused, self.log.read_text()
+
+            self.counts["refused edits"] += len(refused)
+            for statement in refused:
+                statement.present = statement.first
+        self.counts["accepted edits"] += len(self.edited())
+
+    def edited(self) -> list[Statement]:
+        return [statement for statement in self.statements if statement.present != statement.first]
+
+    def faults(self) -> list[str]:
+        savepoint = self.run_through_kill()
+        early_keys = set(self.sources.tables["a"])
+        early = Oracle(self.sources.tables, early_keys)
+        before = read_all(self.targets, self.broker)
+        faults = [
+            f"{one.target.kind}: {one.first}\n  has {before[one.target.name]}\n  not {early.rows(one.first)}"
+            for one in self.statements
+            if before[one.target.name] != early.rows(one.first)
+        ]
+
+        self.run_edited(savepoint)
+        late = Oracle(self.sources.tables, early_keys)
+        after = read_all(self.targets, self.broker)
+        for one in self.statements:
+            text = one.present.after(one.first)
+            name = one.target.name
+            wrong = self.wrong_rows(name, (before[name], after[name]), (early.rows(text), late.rows(text)))
+            faults += [f"{one.target.kind}: {one.first}\n  edited to {one.present}\n  {wrong}"] if wrong else []
+
+        self.counts["queries"] += len(self.statements)
+        return faults
+
+    def wrong_rows(self, name: str, found: tuple[Table, Table], expected: tuple[Table, Table]) -> list[str]:
+        """Compares a target with the edited query, each at the edit and at the end."""
+        may_be_null = re.search(rf"\b{name}\b.*NULL", self.log.read_text())
+        wrong = []
+        for key in found[1].keys() | expected[1].keys():
+            row, right = found[1].get(key), expected[1].get(key)
+            is_untouched = row and right and right == expected[0].get(key) and row == found[0].get(key)
+            if not (row == right or is_untouched or may_be_null and is_right_or_null(row, right)):
+                wrong.append(f"{row} instead of {right}")
+        return wrong
+
+    def clean(self) -> None:
+        for target in self.targets:
+            target.drop()
+        self.broker.clean()
+
+
+class Chaos(unittest.TestCase):
+    def test_targets_equal_their_queries(self) -> None:
+        first_seed = int(os.environ.get("SEED") or 1)
+        rounds = -(-int(os.environ.get("QUERIES") or 2 * QUERIES_OF_A_ROUND) // QUERIES_OF_A_ROUND)
+        counts: Counter[str] = Counter()
+
+        for seed in range(first_seed, first_seed + rounds):
+            with self.subTest(f"make chaos-sql QUERIES={QUERIES_OF_A_ROUND} SEED={seed}"):
+                one = Round(seed, counts)
+                try:
+                    faults = one.faults()
+                finally:
+                    one.clean()
+                self.assertFalse(faults, "\n" + "\n".join(faults))
+        print(", ".join(f"{count:,} {what}" for what, count in sorted(counts.items())))

@@ -1,0 +1,56 @@
+"""After an edit, each row that changes is right or NULL. Otherwise the edit is refused, and the message has the way out."""
+
+from engines import attempt, folder
+from test_changes import PAIRS, UPSERTS, WithTables
+from test_edits import run_until
+
+PRINT = "CREATE TABLE o (k BIGINT, x BIGINT, y BIGINT) WITH ('connector' = 'print');"
+TOTALS = "INSERT INTO o SELECT k % 2, count(*), sum(v) FROM s GROUP BY k % 2"
+
+
+class ExactEdits(WithTables):
+    def setUp(self) -> None:
+        super().setUp()
+        self.tables = self.topic("s", PAIRS, UPSERTS) + PRINT
+        self.upsert("s", (2, 10), (4, 20))
+
+    def refusal(self, statements: str, savepoint: str) -> str:
+        ended = attempt(self.tables + statements, f"--restore={savepoint}", f"--checkpoint-dir={folder()}")
+        self.assertEqual(ended.returncode, 1)
+        return ended.stderr
+
+    def test_another_last_condition_is_refused(self) -> None:
+        copy = "INSERT INTO o SELECT k, v, 0 FROM s"
+        stopped = run_until(self.tables + copy, ["+I[4, 20, 0]"])
+        self.assertIn("may never change again", self.refusal(copy + " WHERE v > 25", stopped))
+
+        stopped = run_until(self.tables + TOTALS, ["+U[0, 2, 30]"])
+        self.assertIn("may never change again", self.refusal(TOTALS + " HAVING max(v) > 0", stopped))
+
+    def test_a_running_total_is_dropped_only_on_request(self) -> None:
+        stopped = run_until(self.tables + TOTALS, ["+U[0, 2, 30]"])
+        edited = TOTALS.replace("sum(v)", "max(v)")
+        self.assertIn("drops the running totals of sum(v)", self.refusal(edited, stopped))
+
+        self.upsert("s", (4, 21), (1, 5))
+        lines = ["+U[0, 2, NULL]", "+I[1, 1, 5]"]
+        run_until(self.tables + edited, lines, f"--restore={stopped}", "--allow-non-restored-state")
+
+    def test_a_total_over_a_column_that_was_not_stored_is_null(self) -> None:
+        joined = "INSERT INTO o SELECT a.k % 2, count(*), 0 FROM s a JOIN s b ON a.v = b.k GROUP BY a.k % 2"
+        self.upsert("s", (6, 2))
+        stopped = run_until(self.tables + joined, ["+I[0, 1, 0]"])
+
+        self.upsert("s", (7, 2))
+        lines = ["+I[1, 1, NULL]", "didn't store"]
+        run_until(self.tables + joined.replace("(*), 0", "(*), sum(b.v)"), lines, f"--restore={stopped}")
+
+    def test_a_further_statement_reads_its_table_from_the_start(self) -> None:
+        copy = "INSERT INTO o SELECT k, v, 0 FROM s;"
+        stopped = run_until(self.tables + copy, ["+I[4, 20, 0]"])
+        further = PRINT.replace(" o ", " p ") + TOTALS.replace(" o ", " p ")
+        self.assertIn("declare 's' a second time", self.refusal(copy + further, stopped))
+
+        again = self.tables.removesuffix(PRINT).replace("TABLE s ", "TABLE again ")
+        further = further.replace("FROM s", "FROM again")
+        run_until(self.tables + again + copy + further, ["+U[0, 2, 30]"], f"--restore={stopped}")

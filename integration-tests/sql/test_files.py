@@ -1,0 +1,93 @@
+"""A file is read right, or a message names its cell."""
+
+import unittest
+
+from engines import answer, attempt, counted, files, folder, run, saved
+from test_edits import run_until
+
+# More rows than the sample from which the types come.
+MANY = 6000
+
+
+def written(**contents: str) -> str:
+    """Writes files, and returns a pattern for all of them."""
+    place = folder()
+    for name, text in contents.items():
+        (place / f"{name}.csv").write_text(text)
+    return f"'{place}/*.csv'"
+
+
+class Files(unittest.TestCase):
+    def assert_says(self, query: str, *words: str, exit_code: int = 0) -> None:
+        ended = attempt(query)
+        self.assertEqual(ended.returncode, exit_code, ended.stderr)
+        for word in words:
+            self.assertIn(word, ended.stderr)
+
+    def test_a_value_after_the_sample_is_never_bent(self) -> None:
+        for usual, odd in [("1", "00501"), ("2024-01-01", "2024-01-02 13:45:00"), ("2024-01-01 10:00:00", "20240131")]:
+            with self.subTest(odd):
+                rows = written(a="x\n" + f"{usual}\n" * MANY + f"{odd}\n")
+                self.assert_says(f"SELECT max(x) FROM {rows}", odd[-8:], f"a.csv:{MANY + 2}", exit_code=1)
+
+    def test_a_key_after_the_sample_gets_a_warning(self) -> None:
+        rows = saved('{"a": 1}\n' * MANY + '{"a": 1, "late": 2}\n', "rows.json")
+        self.assert_says(f"SELECT * FROM '{rows}'", "the field 'late' is left out")
+
+    def test_numbers_that_are_text_get_a_warning(self) -> None:
+        for odd in ("n/a", "#DIV/0!", '"9,5"', '"1,234.50"'):
+            rows = written(a=f"price\n9\n10\n{odd}\n")
+            self.assert_says(f"SELECT max(price) FROM {rows}", "'price'", odd.strip('"'))
+
+        rows = written(a="n,price\n" + "1,\n" * MANY + "1,9\n1,10\n")
+        self.assert_says(f"SELECT max(price) FROM {rows}", "'price'", "have no value")
+
+    def test_files_with_other_columns(self) -> None:
+        rows = written(a="s,n\nx,9\n", b="n,s\n10,y\n")
+        self.assertEqual(answer(f"SELECT max(n) FROM {rows}"), counted([[10]]))
+
+        rows = written(a="s,t,n\nx,x,9\n", b="s,t\ny,y\n")
+        self.assert_says(f"SELECT * FROM {rows}", "lacks the column 'n'")
+
+    def test_folders_with_numbers(self) -> None:
+        place = folder()
+        for month in (9, 10):
+            run(f"CREATE TABLE x (n INT) {files(place / f'm={month}', 'parquet')} INSERT INTO x VALUES (1)")
+        self.assertEqual(answer(f"SELECT max(m) FROM '{place}/*/*.parquet'"), counted([[10]]))
+
+    def test_odd_headers(self) -> None:
+        self.assertEqual(answer("SELECT * FROM " + written(a="a,,\n1,2,3\n")), counted([[1, 2, 3]]))
+        self.assert_says("SELECT count(*) FROM " + written(a="1,2\n3,4\n"), "looks like a row")
+
+    def test_each_file_of_a_followed_folder_may_have_a_header(self) -> None:
+        place = folder()
+        followed = files(place, "csv", ", 'source.monitor-interval' = '50 ms'")
+        script = f"""CREATE TABLE e (a STRING, b STRING) {followed} CREATE TABLE o (a STRING, b STRING)
+            WITH ('connector' = 'print'); INSERT INTO o SELECT * FROM e"""
+        (place / "1").write_text("a1,b1\n")
+        (place / "2").write_text("b,a\nb2,a2\n")
+
+        run_until(script, ["+I[a1, b1]", "+I[a2, b2]"])
+
+    def test_a_lone_null_comes_back(self) -> None:
+        text = run("SELECT * FROM (VALUES (1), (NULL), (3)) AS v (n)", "--format=csv")
+        self.assertEqual(answer(f"SELECT * FROM {written(a=text)}"), counted([[1], [None], [3]]))
+
+    def test_an_order_without_effect_gets_a_warning(self) -> None:
+        rows = written(a="a\n1\n2\n3\n")
+        self.assert_says(f"WITH x AS (SELECT a FROM {rows} ORDER BY a DESC) SELECT * FROM x LIMIT 2", "has no effect")
+
+    def test_formulas_stay_text_on_request(self) -> None:
+        query = "SELECT '=1+1' AS s, -1 AS n"
+        self.assertEqual(run(query, "--format=csv"), "s,n\n=1+1,-1\n")
+        self.assertEqual(run(query, "--format=csv", "--escape-formulas"), "s,n\n'=1+1,-1\n")
+
+        place = folder()
+        escaping = files(place, "csv", ", 'csv.escape-formulas' = 'true'")
+        run(f"CREATE TABLE x (s STRING, n INT) {escaping} INSERT INTO x {query}")
+        self.assertEqual([part.read_text().splitlines()[-1] for part in place.glob("part-*")], ["'=1+1,-1"])
+
+    def test_a_table_shows_control_characters_escaped(self) -> None:
+        shown = run("SELECT * FROM " + written(a="s\na\x1b[2Jb\n"))
+        self.assertNotIn("\x1b", shown)
+        self.assertIn("[2Jb", shown)
