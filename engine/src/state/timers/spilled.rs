@@ -283,8 +283,9 @@ impl SpilledTimers {
         let may_evict = is_short && !self.store.must_delay_writes();
 
         // The earliest timers stay, as they fire next.
-        if may_evict && self.near.len() > 2 * self.load_size() {
-            self.evict_near()?;
+        let kept = may_evict.then(|| self.load_size()).filter(|kept| self.near.len() > 2 * kept);
+        if let Some(kept) = kept {
+            self.evict_near(kept)?;
         } else if (may_evict && self.far.len() >= min_batch)
             || (self.far.len() >= MAX_EVICTED && self.store.can_write())
         {
@@ -305,12 +306,12 @@ impl SpilledTimers {
         Ok(())
     }
 
-    /// Evicts the latest timers before the horizon, which moves back.
-    fn evict_near(&mut self) -> Result {
+    /// Evicts the latest timers before the horizon, which moves back. At least `kept` stay.
+    fn evict_near(&mut self, kept: usize) -> Result {
         // Otherwise deleted and fired timers would be loaded again.
         self.write_deletions()?;
 
-        let count = (self.near.len() - self.load_size()).min(MAX_EVICTED);
+        let count = (self.near.len() - kept).min(MAX_EVICTED);
         let Some(horizon) = self.near.keys().nth_back(count - 1).cloned() else {
             return Ok(());
         };

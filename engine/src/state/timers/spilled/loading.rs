@@ -7,7 +7,7 @@ use crate::state::timers::encoded::{EncodedTimer, end_of};
 
 /// Timers that are loaded at once if they fit into a quarter of the memory limit.
 const LOAD_SIZE: u64 = 4096;
-/// The same for each key group. A load seeks once in each of them, which costs as much as reading dozens of timers.
+/// Timers that are loaded for each key group, if they fit. A seek in one costs as much as reading dozens.
 const LOAD_SIZE_PER_GROUP: u64 = 64;
 /// Timers that are loaded at once if they fit into a 64th of the memory limit.
 const MAX_LOAD_SIZE: u64 = 16_384;
@@ -18,8 +18,14 @@ type Loaded = Vec<(EncodedTimer, u64)>;
 impl SpilledTimers {
     /// Returns the number of timers to load at once, and to keep when memory is short.
     pub(super) fn load_size(&self) -> usize {
-        let fit = self.store.reservation.memory().limit() / TIMER_BYTES as u64;
-        let wanted = LOAD_SIZE.max(LOAD_SIZE_PER_GROUP * self.groups.count());
+        let memory = self.store.reservation.memory();
+        let fit = memory.limit() / TIMER_BYTES as u64;
+
+        // Many queues share the limit, so their large loads must give way once it is reached.
+        let wanted = match memory.pressure() {
+            1.0.. => LOAD_SIZE,
+            _ => LOAD_SIZE.max(LOAD_SIZE_PER_GROUP * self.groups.count()),
+        };
         let size = (fit / 4).clamp(4, wanted);
         size.max((fit / 64).min(MAX_LOAD_SIZE)) as usize
     }
@@ -141,5 +147,9 @@ mod tests {
 
         let per_group = timers.near.len() / GROUPS as usize;
         assert!((24..=64).contains(&per_group), "{per_group} timers for each key group");
+
+        let mut others = memory.claim();
+        others.set(memory.limit());
+        assert!(timers.load_size() as u64 <= MAX_LOAD_SIZE, "it gives way at the limit");
     }
 }
