@@ -113,7 +113,7 @@ impl ProcessFolder {
         }
 
         let directory = File::open(&path).ok().filter(|directory| directory.try_lock().is_ok());
-        let sweeping = start_sweeping(Self::state_dir_of(&path).to_owned(), SWEEP_INTERVAL)?;
+        let sweeping = start_sweeping(path.clone(), SWEEP_INTERVAL)?;
         Ok(Some(ProcessFolder { _directory: directory, path, _lock: lock, _sweeping: sweeping }))
     }
 
@@ -164,13 +164,22 @@ fn is_in_memory(folder: &Path) -> bool {
         .is_some_and(|file_system| IN_MEMORY.contains(&file_system.f_type))
 }
 
-/// Deletes unused folders at each `interval`, until the result is dropped. In an upgrade, the old process ends only
-/// after the new one has started, and its whole state would stay on the disk until the next start.
-fn start_sweeping(state_dir: PathBuf, interval: Duration) -> Result<Sender<()>> {
+/// Deletes the unlocked folders beside `own` at each `interval`, until the result is dropped. In an upgrade, the old
+/// process ends only after the new one has started, and its whole state would stay on the disk until the next start.
+///
+/// Folders of earlier versions wait for that start, because we can only guess whether they are in use.
+fn start_sweeping(own: PathBuf, interval: Duration) -> Result<Sender<()>> {
     let (sweeping, ended) = channel();
     thread::Builder::new().name("state-sweeper".into()).spawn(move || {
         while ended.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
-            delete_unused(&state_dir);
+            let folders = fs::read_dir(ProcessFolder::state_dir_of(&own));
+            for folder in folders.into_iter().flatten().flatten() {
+                // Our own lock may have failed for a passing reason.
+                if folder.file_name().to_string_lossy().starts_with(PREFIX) && folder.path() != own
+                {
+                    delete_unlocked(&folder.path());
+                }
+            }
         }
     })?;
     Ok(sweeping)
@@ -260,8 +269,9 @@ mod tests {
         fs::create_dir_all(left.join("state-1")).expect("creates");
         let lock = File::create(left.join(LOCK)).expect("creates");
         lock.lock().expect("locks");
-        let interval = Duration::from_millis(1);
-        let _sweeping = start_sweeping(state_dir.path().to_owned(), interval).expect("starts");
+        let own = state_dir.path().join(format!("{PREFIX}{:016x}", 2));
+        fs::create_dir(&own).expect("creates");
+        let _sweeping = start_sweeping(own.clone(), Duration::from_millis(1)).expect("starts");
 
         drop(lock);
 
@@ -270,6 +280,7 @@ mod tests {
             assert!(began.elapsed() < Duration::from_secs(60), "the folder is still there");
             thread::yield_now();
         }
+        assert!(own.exists(), "its own folder stays even without a lock");
     }
 
     #[test]
