@@ -144,6 +144,7 @@ where
                 self.start_snapshot(barrier)?;
                 Stage::signal(&mut self.down, signal)
             }
+            Signal::Idle if !self.op.forwards_idleness() => Ok(()),
             Signal::Idle => {
                 self.guarded(|op, down| op.idle(down))?;
                 Stage::signal(&mut self.down, signal)

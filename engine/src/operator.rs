@@ -87,6 +87,11 @@ pub trait Operator<In>: Sized + 'static {
         Ok(())
     }
 
+    /// Returns `false` if later stages must not hear of an idle input, because the operator tells them itself.
+    fn forwards_idleness(&self) -> bool {
+        true
+    }
+
     /// Continues the output after [`Progress::Suspended`].
     fn resume<C: Collector<Self::Out>>(&mut self, _out: &mut C) -> Result<Progress> {
         Ok(Progress::Forward)

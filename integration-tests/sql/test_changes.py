@@ -1,5 +1,6 @@
 """A target equals the query over its sources, also where those change."""
 
+import json
 import os
 import subprocess
 import unittest
@@ -83,6 +84,65 @@ class Changes(WithTables):
 
         bounded = (events + upserts).replace("');", f"'{BOUNDED});")
         self.assertEqual(answer(bounded + join, "--parallelism=3"), counted([[1000]]))
+
+    def test_a_join_by_the_clock_begins_while_its_table_is_written(self) -> None:
+        tables = self.topic("e", "k BIGINT", PLAIN) + self.topic("t", PAIRS, UPSERTS)
+        self.send("e", (1, {"k": 1}))
+        self.upsert("t", (1, 7))
+
+        def has_joined() -> bool:
+            self.upsert("t", (2, 0), (3, 0))
+            return '"v":7' in self.log.read_text()
+
+        with self.running(tables + "SELECT v FROM e JOIN t FOR SYSTEM_TIME AS OF PROCTIME() ON e.k = t.k", "--format=json"):
+            wait_until(has_joined)
+
+    def test_an_idle_timeout_ends_no_wait_for_a_table(self) -> None:
+        tables = self.topic("e", "k BIGINT", PLAIN)
+        self.send("e", (1, {"k": 1}))
+        table = self.database(f"{PAIRS}, t TIMESTAMP(3)")
+        sql(f"INSERT INTO {table} VALUES (1, 7, now())")
+        tables += f"CREATE TABLE t ({PAIRS}, t TIMESTAMP(3), WATERMARK FOR t AS t) {postgres('postgres-cdc', table)}"
+
+        join = "SELECT v FROM e LEFT JOIN t FOR SYSTEM_TIME AS OF PROCTIME() ON e.k = t.k"
+        with self.running("SET 'table.exec.source.idle-timeout' = '1 ms';" + tables + join, "--format=json") as job:
+            self.wait_for_line(job, '"v":')
+            self.assertIn('"v":7', self.log.read_text())
+
+    def test_a_time_to_live_invents_no_deletion(self) -> None:
+        tables = self.topic("s", PAIRS, UPSERTS + BOUNDED) + self.topic("o", PAIRS, DEBEZIUM)
+        self.upsert("s", (1, 10))
+
+        run(f"SET 'table.exec.state.ttl' = '1 d'; {tables} INSERT INTO o SELECT * FROM s")
+        written = [json.loads(message.value())["op"] for message in self.broker.read([self.topics["o"]])]
+        self.assertEqual(written, ["c"])
+
+    def test_a_coarser_key_keeps_its_row_while_any_has_it(self) -> None:
+        tables = self.topic("s", "k TIMESTAMP(3) PRIMARY KEY, v BIGINT", UPSERTS + BOUNDED)
+        tables += self.topic("o", "k TIMESTAMP(0) PRIMARY KEY, v BIGINT", UPSERTS + BOUNDED)
+        self.upsert("s", (100, 1), (200, 2), (100, None))
+
+        run(tables + "INSERT INTO o SELECT * FROM s")
+        self.assertEqual(answer(tables + "SELECT v FROM o"), counted([[2]]))
+
+    def test_microseconds_become_milliseconds_in_a_number(self) -> None:
+        time = "TIMESTAMP '1970-01-01 00:00:01.000200'"
+        table = self.database("t BIGINT")
+        run(f"CREATE TABLE o (t TIMESTAMP) {postgres('jdbc', table)} INSERT INTO o SELECT {time}")
+        self.assertEqual(query(f"SELECT t FROM {table}"), ["1000"])
+
+        schema = json.dumps({"type": "record", "name": "r", "fields": [{"name": "t", "type": "long"}]})
+        topic = self.topic("o", "t TIMESTAMP", f"'connector' = 'kafka', 'format' = 'avro', 'avro.schema' = '{schema}'")
+        run(f"{topic} INSERT INTO o SELECT {time}")
+        self.assertEqual([message.value() for message in self.broker.read([self.topics["o"]])], [b"\xd0\x0f"])
+
+    def test_a_lookup_reports_the_error_of_a_view(self) -> None:
+        view = unique()
+        sql(f"CREATE VIEW {view} AS SELECT k, 10 / k AS v FROM generate_series(0, 1) AS k")
+        self.addCleanup(sql, f"DROP VIEW {view}")
+        script = f"""CREATE TABLE t ({PAIRS}) {postgres("jdbc", view)}
+            SELECT v FROM (VALUES (0), (1)) AS e (x) LEFT JOIN t FOR SYSTEM_TIME AS OF PROCTIME() ON k = x"""
+        self.assertIn("division by zero", attempt(script).stderr)
 
     def test_a_copy_loses_no_deletion_to_a_time_to_live(self) -> None:
         source, target = self.database(PAIRS), self.database(PAIRS)
@@ -181,6 +241,9 @@ class Changes(WithTables):
         code = "123e4567-e89b-12d3-a456-426614174000"
         for stored, declared, present, found, odd in [
             ("varchar(3)", "STRING", "'EUR'", "'EUR'", "'EURO'"),
+            ("varchar(3)", "STRING", "'EUR'", "'EUR'", "'EUR '"),
+            ("numeric(5, 2)", "DECIMAL(10, 3)", "1.5", "1.500", "1.504"),
+            ("integer", "DECIMAL(5, 1)", "2", "2.0", "2.5"),
             ("char(5)", "STRING", "'ab'", "'ab'", "'abcdefg'"),
             ("uuid", "STRING", f"'{code}'", f"'{code.upper()}'", "''"),
             ("integer", "BIGINT", "7", "7", "3000000000"),
@@ -202,9 +265,16 @@ class Changes(WithTables):
         self.assertEqual(written, {(b"", None), (None, b"")})
 
     def test_debezium_has_its_default_units_of_time(self) -> None:
-        table = self.topic("s", "k BIGINT PRIMARY KEY, t TIMESTAMP(6), m TIMESTAMP(3), d DATE", DEBEZIUM + BOUNDED)
-        row = {"k": 1, "t": 1718454896123456, "m": 1718454896123, "d": 19889}
-        self.send("s", (1, {"op": "c", "after": row, "source": {}}))
+        cases = {
+            "t TIMESTAMP(6)": (1718454896123456, "2024-06-15 12:34:56.123456"),
+            "early TIMESTAMP(6)": (1_000_000, "1970-01-01 00:00:01"),
+            "m TIMESTAMP(3)": (1718454896123, "2024-06-15 12:34:56.123"),
+            "never TIMESTAMP": (32503593600000, "2999-12-31 00:00:00"),
+            "d DATE": (19889, "2024-06-15"),
+            "c TIME": (36_001_000_000, "10:00:01"),
+        }
+        table = self.topic("s", f"k BIGINT PRIMARY KEY, {', '.join(cases)}", DEBEZIUM + BOUNDED)
+        row = {column.split()[0]: number for column, (number, _) in cases.items()}
+        self.send("s", (1, {"op": "c", "after": {"k": 1, **row}, "source": {}}))
 
-        expected = ["2024-06-15 12:34:56.123456", "2024-06-15 12:34:56.123", "2024-06-15"]
-        self.assertEqual(answer(table + "SELECT t, m, d FROM s"), counted([expected]))
+        self.assertEqual(answer(table + "SELECT * FROM s"), counted([[1, *(text for _, text in cases.values())]]))

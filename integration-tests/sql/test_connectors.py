@@ -8,9 +8,9 @@ import uuid
 from engines import PROGRAMS, answer, attempt, counted, files, folder, run, saved, wait_until
 from test_edits import run_until
 
-COLUMNS = "i INT, b BOOLEAN, f FLOAT, m DECIMAL(22, 2), s VARCHAR, d DATE, c TIME(3), t TIMESTAMP(3)"
+COLUMNS = "i INT, b BOOLEAN, f FLOAT, m DECIMAL(22, 2), s VARCHAR, d DATE, c TIME(3), t TIMESTAMP(6)"
 VALUES = """1, true, 0.5, 12345678901234567890.12, 'a,"b', DATE '2024-02-29', TIME '10:20:30',
-    TIMESTAMP '2024-02-29 10:20:30.450'"""
+    TIMESTAMP '2024-02-29 10:20:30.450123'"""
 NESTED = (", y BYTES, r ROW<n BIGINT, l ARRAY<STRING>>", ", CAST('x' AS BYTES), ROW(1, ARRAY['a', NULL])")
 TOTALS = "k BIGINT PRIMARY KEY, n BIGINT, s BIGINT"
 BOUNDED = ", 'scan.bounded.mode' = 'latest-offset'"

@@ -69,6 +69,17 @@ class Files(unittest.TestCase):
 
         run_until(script, ["+I[a1, b1]", "+I[a2, b2]"])
 
+    def test_a_declared_table_finds_odd_headers(self) -> None:
+        for columns, text in [("`a,1` INT, `b|2` INT", '"a,1","b|2"\n1,2\n'), ("a INT, b INT", "B;A\n2;1\n")]:
+            table = f"CREATE TABLE x ({columns}) {files(saved(text, 'rows.csv'), 'csv')}"
+            self.assertEqual(answer(table + "SELECT * FROM x"), counted([[1, 2]]))
+
+    def test_a_required_column_comes_back(self) -> None:
+        for file_format in ("csv", "json", "avro", "parquet"):
+            table = f"CREATE TABLE x (n INT NOT NULL) {files(folder(), file_format)}"
+            run(table + "INSERT INTO x VALUES (1)")
+            self.assertEqual(answer(table + "SELECT * FROM x"), counted([[1]]))
+
     def test_a_lone_null_comes_back(self) -> None:
         text = run("SELECT * FROM (VALUES (1), (NULL), (3)) AS v (n)", "--format=csv")
         self.assertEqual(answer(f"SELECT * FROM {written(a=text)}"), counted([[1], [None], [3]]))

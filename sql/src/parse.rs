@@ -23,7 +23,7 @@ const MAX_DEPTH: usize = 50;
 /// The most operators in one expression, and the most tables and subqueries in one query.
 const MAX_PARTS: usize = 200;
 
-/// What one statement asks for.
+/// The request of one statement.
 pub enum Command {
     Table {
         definition: Box<TableDefinition>,

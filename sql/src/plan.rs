@@ -25,7 +25,7 @@ pub struct Flow {
 pub enum Node {
     /// The rows of [`Plan::scans`] at this index.
     Scan(usize),
-    /// The same, for a join that waits for what the table had at the start.
+    /// A scan for a join that waits for what the table had at the start.
     AwaitedScan(usize),
     Values(Vec<Row>),
     Union(Vec<Flow>),

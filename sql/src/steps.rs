@@ -56,7 +56,7 @@ struct Relation {
     traits: Traits,
 }
 
-/// What the first pass knows of a relation's rows.
+/// The facts that the first pass finds about a relation's rows.
 #[derive(Clone, Default)]
 struct Traits {
     /// Rows are also updated or deleted.
@@ -234,5 +234,18 @@ impl<'a> Planner<'a> {
             flow::position_or_push(&mut self.warnings, warning.to_owned());
         }
         must_keep
+    }
+
+    /// Warns of what a time to live does to a step whose rows change.
+    fn warn_of_forgetting(&mut self, input: &Traits, demand: &flow::Demand) {
+        let is_copy = demand.reader.as_ref().is_none_or(reader::Reader::has_key_of_step);
+        let warning = if demand.is_counted() {
+            "with 'table.exec.state.ttl', a group or row that is forgotten and comes again counts twice in the totals and ranks over it"
+        } else if input.is_permanent && !is_copy {
+            "with 'table.exec.state.ttl', the deletion of a forgotten row reaches only a target with the key of its table, and through no join"
+        } else {
+            return;
+        };
+        flow::position_or_push(&mut self.warnings, warning.to_owned());
     }
 }

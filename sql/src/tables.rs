@@ -49,6 +49,8 @@ pub struct Table {
     pub watermark_delay: Option<i64>,
     pub idle_timeout: Option<Duration>,
     metadata: Vec<MetadataColumn>,
+    /// The columns of times whose precision the script names, with that.
+    time_digits: Vec<(String, u64)>,
     connector: Connector,
     /// Warnings about inferred types, each with the column that it concerns, or none for the whole file.
     doubts: Vec<(Option<usize>, String)>,
@@ -102,6 +104,7 @@ impl Table {
             name: name.to_owned(),
             columns,
             key: Vec::new(),
+            time_digits: Vec::new(),
             watermark_delay: None,
             idle_timeout: None,
             metadata: Vec::new(),
@@ -166,11 +169,13 @@ impl Table {
     fn with_columns(definition: &TableDefinition) -> PlanResult<Self> {
         let mut columns = Vec::new();
         let mut metadata = Vec::new();
+        let mut time_digits = Vec::new();
 
         for (name, source) in &definition.columns {
             match source {
                 ColumnSource::Computed(_) => {}
-                ColumnSource::Stored { data_type, is_nullable } => {
+                ColumnSource::Stored { data_type, is_nullable, digits } => {
+                    time_digits.extend(digits.map(|digits| (name.clone(), digits)));
                     columns.push(
                         types::column(name, data_type.clone())
                             .with_nullable(*is_nullable && !definition.key.contains(name)),
@@ -190,8 +195,11 @@ impl Table {
             }
         }
 
-        let mut table =
-            Table { metadata, ..Table::of(&definition.name, columns.into(), Connector::BlackHole) };
+        let mut table = Table {
+            metadata,
+            time_digits,
+            ..Table::of(&definition.name, columns.into(), Connector::BlackHole)
+        };
         table.key =
             definition.key.iter().map(|name| table.column(name)).collect::<PlanResult<_>>()?;
         if table.physical().is_empty() {

@@ -231,6 +231,12 @@ impl Time {
     }
 }
 
+/// Returns the milliseconds of a text that is a time with an offset, for a target that takes only integers.
+#[cfg(any(feature = "avro", feature = "postgres", feature = "protobuf"))]
+pub(crate) fn millis_in(text: &str) -> Option<i64> {
+    text.contains(':').then(|| parse_millis(text).ok())?
+}
+
 /// Returns the milliseconds of a time with an offset, for a [`Timestamp`].
 pub(crate) fn parse_millis(text: &str) -> Result<i64> {
     Time::parse(Form::Instant, text)?.millis()

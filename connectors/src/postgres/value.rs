@@ -1,5 +1,6 @@
 //! A value of a row, and the text that PostgreSQL reads it from. The text depends on the type of the column.
 
+use crate::mapping::times::millis_in;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as JsonValue;
 use std::borrow::Cow;
@@ -26,6 +27,7 @@ pub(super) enum Value {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ColumnKind {
     Time,
+    BigInt,
     Bytes,
     Json,
     Array,
@@ -38,6 +40,7 @@ impl ColumnKind {
     pub(super) fn of(type_name: &str) -> Self {
         match type_name {
             "timestamp with time zone" | "timestamp without time zone" | "date" => ColumnKind::Time,
+            "bigint" => ColumnKind::BigInt,
             "bytea" => ColumnKind::Bytes,
             "json" | "jsonb" => ColumnKind::Json,
             "json[]" | "jsonb[]" => ColumnKind::JsonArray,
@@ -70,6 +73,10 @@ impl Value {
             (Value::Deleted(key), _) => return key.as_ref()?.to_text(kind),
             (Value::Integer(millis), ColumnKind::Time) => time(*millis).into(),
             (Value::Integer(number), _) => number.to_string().into(),
+            // A time that is too fine for a `Timestamp` comes as text, and counts milliseconds like one.
+            (Value::Text(text), ColumnKind::BigInt) if let Some(millis) = millis_in(text) => {
+                millis.to_string().into()
+            }
             (Value::Text(text), ColumnKind::Json) if is_json(text) => text.into(),
             // Other text only becomes JSON with quotes, even if it is a number.
             (Value::Text(text), ColumnKind::Json) => quote_json(text).into(),
@@ -176,6 +183,7 @@ mod tests {
         assert_eq!(Value::Null.to_text(ColumnKind::Json), None);
         check(Value::Integer(-7), "bigint", "-7");
         check(Value::Integer(1000), "timestamp with time zone", "1970-01-01T00:00:01Z");
+        check(Value::Text("1970-01-01T00:00:01.000200+00:00".into()), "bigint", "1000");
         check(Value::Integer(i64::MAX), "date", "infinity");
         check(Value::Integer(i64::MIN), "date", "-infinity");
         check(Value::Text("a \"b\"".into()), "text", "a \"b\"");

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-/// What one aggregate knows of the rows of one group.
+/// The state of one aggregate for one group.
 #[derive(Clone, Serialize, Deserialize)]
 pub enum Accumulator {
     /// The query didn't have this aggregate, or its argument, for some of the rows. It stays so, and its result is unknown.

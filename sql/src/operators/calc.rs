@@ -204,6 +204,10 @@ impl Calc {
         }
 
         if self.is_last {
+            // A guessed old version only serves to delete a row whose new one doesn't meet the condition.
+            let is_update = self.repeats == Repeats::Keep && change.after.is_some();
+            change.before.take_if(|row| is_update && row.iter().any(Value::is_unknown));
+
             let values = change.rows_mut().flat_map(|row| row.iter_mut());
             values.filter(|value| value.is_unknown()).for_each(|value| *value = Value::Null);
         }

@@ -35,6 +35,11 @@ impl Operator<RowChange> for InitialContent {
         Ok(if at == Timestamp::MAX { Progress::Forward } else { Progress::Swallow })
     }
 
+    /// An idle timeout may pass before the table's first row has come.
+    fn forwards_idleness(&self) -> bool {
+        false
+    }
+
     fn state(&mut self, _: &mut StateVisitor<'_>) -> Result {
         Ok(())
     }

@@ -6,14 +6,14 @@ use crate::row::{Row, RowChange, Value};
 use tidegate::Result;
 use tidegate::operator::StateVisitor;
 
-/// What the step does for its reader.
+/// The service that the step gives its reader.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Duty {
     /// The reader must get only rows back that it was given.
     ExactVersions,
     /// The reader has the same key, and may have rows that this step never had, or has forgotten.
     VersionsByKey,
-    /// The same reader takes all rows, and needs no old ones. Nothing is stored.
+    /// The reader has the same key, takes all rows, and needs no old ones. Nothing is stored.
     Forwarding,
 }
 

@@ -81,8 +81,12 @@ impl Slots {
         values: &[Value],
     ) -> Option<usize> {
         let fits = |stored: &Row| {
+            // Version 0.1.1 stored an unknown value as `NULL`.
+            let is_same = |known: &Value, value: &Value| {
+                known == value || known.is_null() && value.is_unknown()
+            };
             let mut columns = self.of_column.iter().zip(values);
-            columns.all(|(slot, value)| stored.get(*slot).is_none_or(|known| known == value))
+            columns.all(|(slot, value)| stored.get(*slot).is_none_or(|known| is_same(known, value)))
         };
 
         let mut best = None;

@@ -46,7 +46,7 @@ pub struct Top {
 
 type Rows = VecDeque<Row>;
 
-/// What a change has done to sorted rows. Places count from 0.
+/// The effect of a change on sorted rows. Places count from 0.
 ///
 /// If `b` in `[a, b, c]` becomes `z`, it is removed at 1, and `z` is inserted at 2. The rows are `[a, c, z]` then.
 struct Shift {

@@ -21,8 +21,17 @@ pub struct TableDefinition {
 
 /// The origin of a column's values.
 pub enum ColumnSource {
-    Stored { data_type: DataType, is_nullable: bool },
-    Metadata { data_type: DataType, key: String, is_virtual: bool },
+    /// `digits` is the precision that the script names for a time.
+    Stored {
+        data_type: DataType,
+        is_nullable: bool,
+        digits: Option<u64>,
+    },
+    Metadata {
+        data_type: DataType,
+        key: String,
+        is_virtual: bool,
+    },
     Computed(Box<Expr>),
 }
 
@@ -109,10 +118,11 @@ fn column_source(parser: &mut Parser<'_>, name: &str) -> PlanResult<ColumnSource
         return Ok(ColumnSource::Computed(Box::new(parser.parse_expr()?)));
     }
 
-    let data_type = types::parse(parser)?.data_type;
+    let types::DeclaredType { data_type, length, .. } = types::parse(parser)?;
     let is_nullable = take(parser, "NULL") || !take(parser, "NOT NULL");
     if !take(parser, "METADATA") {
-        return Ok(ColumnSource::Stored { data_type, is_nullable });
+        let digits = length.filter(|_| data_type.is_temporal());
+        return Ok(ColumnSource::Stored { data_type, is_nullable, digits });
     }
 
     let key = if take(parser, "FROM") { quoted(parser)? } else { name.to_owned() };

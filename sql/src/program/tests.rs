@@ -1,5 +1,8 @@
+//! The changes of a query, as a job in Rust gets them.
+
 use super::*;
 use serde::{Deserialize, Serialize};
+use tidegate::window::sum;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Sale {
@@ -9,7 +12,7 @@ struct Sale {
 
 const TOTALS: &str = "SELECT shop, sum(cents) AS cents FROM sales GROUP BY shop";
 
-fn with_sales(env: &StreamEnv) -> Sql {
+fn with_sales(env: &StreamEnv) -> Sql<'_> {
     let sales =
         [("a", 10), ("b", 20), ("a", 1)].map(|(shop, cents)| Sale { shop: shop.into(), cents });
     Sql::new(env).table("sales", env.source("sales", Values::new(sales)))

@@ -25,7 +25,7 @@ pub enum Typing {
     Declared,
     /// They come from the first rows of a file. A later value must look like those, or it would lose a part.
     Inferred,
-    /// The same, for a query that reads all columns, and so would miss one that comes later.
+    /// They are inferred, and the query reads all columns, so it would miss one that comes later.
     InferredAndWhole,
 }
 
@@ -43,6 +43,8 @@ pub struct Rules {
     pub has_schema: bool,
     /// Such numbers have the precision of their column in a database.
     pub is_from_debezium: bool,
+    /// The columns of times whose precision the script names, with that.
+    pub time_digits: Vec<(String, u64)>,
     /// The columns of the primary key, if the table is read as changes.
     pub key: Vec<String>,
 }
@@ -63,6 +65,8 @@ pub(super) struct Column {
     /// Its place in a row; `None` if it is skipped.
     pub index: Option<usize>,
     pub data_type: DataType,
+    /// The precision of a time, if the script names it.
+    pub digits: Option<u64>,
     /// The fields of a `ROW`, or the item of an `ARRAY`.
     pub parts: Option<&'static Layout>,
 }
@@ -78,6 +82,11 @@ impl Layout {
         let columns = fields.iter().map(|(field, index)| Column {
             index: *index,
             data_type: field.data_type().clone(),
+            digits: rules
+                .time_digits
+                .iter()
+                .find(|(name, _)| name == field.name())
+                .map(|(_, digits)| *digits),
             parts: match field.data_type() {
                 DataType::Struct(fields) => Some(Layout::whole(fields, rules)),
                 DataType::List(item) => Some(Layout::whole(std::slice::from_ref(item), rules)),

@@ -265,6 +265,9 @@ impl Planner<'_> {
                 if input.traits.changes && self.must_keep(&input.traits, true) {
                     timing = timing.without_expiry();
                 }
+                if timing.expires() {
+                    self.warn_of_forgetting(&input.traits, demand);
+                }
                 let groups = Groups { aggregates, keys: keys.len() };
                 let step =
                     Stateful::new(groups, timing, of_kind("GROUP BY", timing).and(parameters));

@@ -20,7 +20,7 @@ const MAX_LEVELS: usize = 250;
 /// The number of a column.
 pub type Id = usize;
 
-/// What the plan knows of one column.
+/// The name, type and origin of one column.
 pub struct ColumnInfo {
     /// Its value in terms of the tables' columns, without aliases. Checkpoints contain it.
     pub name: String,

@@ -13,7 +13,8 @@ use crate::operators::slots::Slots;
 use crate::operators::stateful::Timing;
 use crate::problem::PlanResult;
 use crate::row::types;
-use arrow::datatypes::TimeUnit;
+use arrow::datatypes::{DataType, TimeUnit};
+use datafusion_common::tree_node::TreeNode;
 use datafusion_expr::Expr;
 use std::collections::BTreeSet;
 use tidegate::operator::StateParameters;
@@ -67,6 +68,11 @@ impl Planner<'_> {
 
         // The old version of a row would be judged by the new text.
         parameters.changeable(RESULT, &result, |_| true).and(self.review(demand, move |saved| {
+            if !saved.contains_key(RESULT) && result.contains("where ") {
+                let what = format!("can't tell whether version 0.1.1 wrote its rows {result}, too; if not, some rows in the target may never change again");
+                return vec![Effect::Notice(what)];
+            }
+
             let changed = saved.get(RESULT).filter(|saved| **saved != result);
             let loss = changed.map(|saved| Effect::Loss {
                 what: format!(
@@ -251,7 +257,7 @@ impl Planner<'_> {
         }
 
         let parameter = format!("{side}precision");
-        let parameters = StateParameters::default();
+        let parameters = self.notice_of_other_keys(demand, &parameter, compared)?;
         match finest {
             None => return Ok(parameters.inherited(&parameter, MICROSECONDS, MICROSECONDS)),
             Some(TimeUnit::Microsecond) => {}
@@ -268,7 +274,36 @@ impl Planner<'_> {
         let review = self.review(demand, move |saved| {
             times.are_cut(saved).then(|| Effect::Notice(what.clone())).into_iter().collect()
         });
-        Ok(review.inherited(&parameter, MICROSECONDS, MILLISECONDS))
+        Ok(parameters.and(review).inherited(&parameter, MICROSECONDS, MILLISECONDS))
+    }
+
+    /// Notices the keys that version 0.1.1 has computed with three digits for each time. Its steps lack `parameter`.
+    fn notice_of_other_keys(
+        &self,
+        demand: &Demand,
+        parameter: &str,
+        compared: &[Expr],
+    ) -> PlanResult<StateParameters> {
+        let unit = |value: &Expr| types::finest_unit(&self.type_of(value).ok()?);
+        let mut notices = Vec::new();
+        for value in compared {
+            let is_text_of_time = self.type_of(value)? == DataType::Utf8
+                && value.exists(|part| {
+                    Ok(unit(part).is_some_and(|unit| unit != TimeUnit::Millisecond))
+                })?;
+            if is_text_of_time || unit(value) == Some(TimeUnit::Second) {
+                notices.push(format!(
+                    "has saved {} with times in milliseconds, and may not find those rows again; declare the times as TIMESTAMP(3)",
+                    self.name_of(value)
+                ));
+            }
+        }
+
+        let parameter = parameter.to_owned();
+        Ok(self.review(demand, move |saved| {
+            let concerned = notices.iter().filter(|_| !saved.contains_key(&parameter));
+            concerned.cloned().map(Effect::Notice).collect()
+        }))
     }
 
     /// Returns the parameters that refuse a coarser type for a time in a key, whose stored values would never be found again.

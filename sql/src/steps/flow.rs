@@ -48,7 +48,7 @@ impl Time {
 pub struct Demand {
     pub uid: String,
     pub needed: BTreeSet<Id>,
-    /// Those of its columns that the filters after it read.
+    /// The columns that the filters after it read.
     pub filtered: BTreeSet<Id>,
     pub has_filters: bool,
     /// The one that gets its changes, if it makes any.

@@ -183,9 +183,13 @@ impl Planner<'_> {
         key: Vec<Expr>,
         ordered: Ordered,
     ) -> PlanResult<(Relation, Vec<Expr>)> {
-        if !relation.traits.changes || key.is_empty() || self.is_identified_by(&relation, &key) {
+        let is_identified = self.is_identified_by(&relation, &key);
+        let is_in_order = is_identified && !key.iter().any(|value| self.is_rounded(value));
+        if !relation.traits.changes || key.is_empty() || is_in_order {
             return Ok((relation, key));
         }
+        // Rounding may give several rows one key. Version 0.1.1 had no step for that.
+        let ordered = if is_identified { Ordered::Changes } else { ordered };
 
         // The step must find the old version of each row, so the clock is read after it.
         let results = std::mem::take(&mut relation.outputs);
@@ -218,6 +222,11 @@ impl Planner<'_> {
         let outputs = results.iter().map(above).collect::<PlanResult<_>>()?;
         let key = key.iter().map(above).collect::<PlanResult<_>>()?;
         Ok((Relation { outputs, ..top }, key))
+    }
+
+    fn is_rounded(&self, value: &Expr) -> bool {
+        let unit = |value: &Expr| types::finest_unit(&self.type_of(value).ok()?);
+        unit(value) < unit(self.before_rounding(value))
     }
 
     fn is_identified_by(&self, relation: &Relation, keys: &[Expr]) -> bool {

@@ -1,14 +1,14 @@
 //! The one that gets the rows of a step: a later step, a table or a program. What it does with changes decides what the step
 //! must remember.
 
-/// What a reader does with changing rows.
+/// The use that a reader makes of changing rows.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Use {
     /// It passes each change on as it is.
     Shows,
     /// It writes changes under the key of the step, so it can delete a row of which it knows only that.
     WritesByKey,
-    /// The same, and it needs no old versions.
+    /// It writes under the key of the step, and needs no old versions.
     WritesUpserts,
     /// It keeps rows, and finds the old version of each change among them.
     Stores,

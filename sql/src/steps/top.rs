@@ -260,6 +260,9 @@ impl Planner<'_> {
         if timing.expires() && self.must_keep(&input.traits, wanted.reader.counts) {
             timing = timing.without_expiry();
         }
+        if timing.expires() && selection.orders_result.is_none() {
+            self.warn_of_forgetting(&input.traits, demand);
+        }
 
         let input = self.flow(input, wanted)?;
         if selection.replaces {

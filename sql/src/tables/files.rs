@@ -214,7 +214,7 @@ impl Files {
                 let schema = format
                     .text("schema")
                     .unwrap_or(avro_schema::of(&table.columns, ReadWith::WritersSchema));
-                records.sink("sink", self.adding(FileSink::avro(path, &schema)))
+                records.sink("sink", self.adding(FileSink::avro(path, &schema).skip_type_check()))
             }
             Kind::Parquet => {
                 let columns = table.columns.iter().map(for_parquet).collect();

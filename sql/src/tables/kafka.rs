@@ -158,11 +158,13 @@ impl Kafka {
                 .text("schema-include")
                 .is_some_and(|flag| flag.eq_ignore_ascii_case("true"));
             let notation = if has_schema { Notation::Typed } else { self.value.rules.notation };
-            let layout = reading.layout(
-                &self.value_columns,
-                &Rules { notation, key: reading.table.key_names(), ..self.value.rules.clone() },
-                Matching::ByName,
-            );
+            let rules = Rules {
+                notation,
+                key: reading.table.key_names(),
+                time_digits: reading.table.time_digits.clone(),
+                ..self.value.rules.clone()
+            };
+            let layout = reading.layout(&self.value_columns, &rules, Matching::ByName);
 
             return match self.value.kind {
                 Kind::DebeziumJson => {
@@ -185,6 +187,10 @@ impl Kafka {
         };
         let value = codec(&self.value, &self.value_columns)?;
         let layout = value.layout;
+        let has_named_key = self
+            .key
+            .as_ref()
+            .is_some_and(|(format, _)| !matches!(format.kind, Kind::Csv | Kind::Avro | Kind::Raw));
         let messages = Messages {
             value: ValueOnly(value),
             key: self.key.as_ref().map(|(format, columns)| codec(format, columns)).transpose()?,
@@ -195,7 +201,7 @@ impl Kafka {
                 .filter_map(|column| Some((reading.index_of(column.column)?, column.content)))
                 .collect(),
             is_upsert: self.is_upsert,
-            key_columns: reading.key_columns(),
+            key_columns: if has_named_key { reading.key_columns() } else { Vec::new() },
         };
         self.source(KafkaSource::deserializer(messages), layout, reading)
     }
@@ -333,22 +339,24 @@ struct Messages {
     key: Option<Codec>,
     metadata: Vec<(usize, Metadata)>,
     is_upsert: bool,
-    /// The columns of the primary key, each with its place in a row.
+    /// The columns of the primary key, each with its place in a row. Empty if the format of keys has no names.
     key_columns: Vec<(usize, String)>,
 }
 
 impl Messages {
     /// Returns the change for a tombstone. Without its whole key, it would delete nothing.
     fn deletion(&self, key: Row, record: &ConsumerRecord<'_>) -> Decoded<RowChange> {
-        let Some((_, lacking)) = self.key_columns.iter().find(|(index, _)| key[*index].is_null())
-        else {
+        let found = || String::from_utf8_lossy(record.key().unwrap_or_default());
+        let is_lacking = |(index, name): &&(usize, String)| {
+            key[*index].is_null() && !found().contains(&format!("\"{name}\""))
+        };
+        let Some((_, lacking)) = self.key_columns.iter().find(is_lacking) else {
             return Decoded::Record(RowChange::delete(key));
         };
 
-        let found = String::from_utf8_lossy(record.key().unwrap_or_default());
         Decoded::Invalid(format!(
             "the key {:.200} of this deletion lacks '{lacking}' of the PRIMARY KEY; declare the key that the messages have",
-            text::printable(&found)
+            text::printable(&found())
         ))
     }
 

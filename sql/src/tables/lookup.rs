@@ -56,15 +56,16 @@ impl LookupTable {
             Reading { env, table, columns, on_error: on_error.clone(), stop, is_awaited: false }
                 .start()
         })?;
-        let index = self.index(rows.into_iter().enumerate().collect(), |_, key| Value::key(key))?;
+        let index =
+            self.index(rows.into_iter().enumerate().collect(), |_, key| Some(Value::key(key)))?;
         Ok(self.loaded.get_or_init(|| index).clone())
     }
 
-    /// Computes the rows that the join needs. `key_of` gets the number and the key of each, and returns the key to find it by.
+    /// Computes the rows that the join needs. `key_of` gets the number and the key of each, and returns the key to find it by, if any.
     fn index(
         &self,
         mut rows: Vec<Numbered>,
-        key_of: impl Fn(usize, &[Value]) -> Value,
+        key_of: impl Fn(usize, &[Value]) -> Option<Value>,
     ) -> Result<Arc<Index>> {
         if rows.len() > MAX_ROWS {
             return Err(Error::user(format_args!(
@@ -79,8 +80,10 @@ impl LookupTable {
         let mut index = Index::default();
         for (number, row) in rows {
             let key = &row[..self.keys.len()];
-            if !key.iter().any(Value::is_null) {
-                index.entry(key_of(number, key)).or_default().push(row);
+            if !key.iter().any(Value::is_null)
+                && let Some(key) = key_of(number, key)
+            {
+                index.entry(key).or_default().push(row);
             }
         }
         Ok(Arc::new(index))
@@ -100,7 +103,9 @@ impl LookupTable {
 
             let mut rows = Vec::new();
             database.find(&stored, 0, &mut rows)?;
-            self.index(rows, |number, found| matched_key(&asked[number], found))
+            self.index(rows, |number, found| {
+                is_match(&asked[number], found).then(|| asked[number].clone())
+            })
         }))
     }
 
@@ -108,8 +113,10 @@ impl LookupTable {
     fn as_stored(&self, key: &Value) -> Option<Row> {
         let parts = key.key_columns(self.keys.len()).iter().zip(&self.keys).map(
             |(value, (column, compared_as))| {
-                cast(value, compared_as, self.table.columns[*column].data_type())
+                let stored_as = self.table.columns[*column].data_type();
+                cast(value, compared_as, stored_as)
                     .ok()
+                    .map(|value| without_zeros(value, stored_as))
                     .filter(|_| !value.is_missing())
                     .filter(|value| !value.text().contains('\0'))
             },
@@ -118,15 +125,20 @@ impl LookupTable {
     }
 }
 
-/// Returns the key for which a row was found. The database decides which texts are equal, such as those of a `char(5)` or a
-/// `uuid`. Other values must be equal here, too, because it rounds them to the type of its column.
-fn matched_key(asked: &Value, found: &[Value]) -> Value {
-    let parts = asked.key_columns(found.len()).iter().zip(found);
-    let key: Row = parts
-        .map(|(asked, found)| if let Value::Text(_) = asked { asked } else { found })
-        .cloned()
-        .collect();
-    Value::key(&key)
+/// Returns `true` if a row that the database has found has the key that was asked for. The database decides which texts are
+/// equal, such as those of a `char(5)` or a `uuid`. But it rounds other values to the type of its column, and cuts spaces.
+fn is_match(asked: &Value, found: &[Value]) -> bool {
+    asked.key_columns(found.len()).iter().zip(found).all(|(asked, found)| match asked {
+        Value::Text(text) => asked == found || !text.starts_with(found.text()),
+        _ => asked == found,
+    })
+}
+
+/// Returns a number without a fraction as an integer, which is the only form that a column of integers takes.
+fn without_zeros(value: Value, data_type: &DataType) -> Value {
+    let is_same = |whole: &Value| cast(whole, &DataType::Int64, data_type).as_ref() == Ok(&value);
+    let whole = data_type.is_numeric().then(|| cast(&value, data_type, &DataType::Int64).ok());
+    whole.flatten().filter(is_same).unwrap_or(value)
 }
 
 /// The connection of one subtask, and its query.
@@ -135,6 +147,8 @@ struct Database {
     table: String,
     /// It takes the keys as JSON. Each of its lines has the number of a key, from 1, and then a row as JSON.
     query: String,
+    /// It only converts the keys.
+    conversion: String,
     rows: &'static Layout,
 }
 
@@ -152,8 +166,19 @@ impl Database {
             Queries::quote_table(&postgres.table)
         );
 
+        let conversion = format!(
+            "SELECT count(*)::text FROM json_populate_recordset(NULL::{}, $1::text::json)",
+            Queries::quote_table(&postgres.table)
+        );
+
         let queries = Queries::new(&postgres.url)?;
-        Ok(Database { queries, table: postgres.table.clone(), query, rows: json_layout(columns) })
+        Ok(Database {
+            queries,
+            table: postgres.table.clone(),
+            query,
+            conversion,
+            rows: json_layout(columns),
+        })
     }
 
     /// Adds the rows of some keys to `found`, each with the number of its key. That of the first key is `first`.
@@ -172,6 +197,17 @@ impl Database {
             let (some, others) = keys.split_at(keys.len() / 2);
             self.find(some, first, found)?;
             return self.find(others, first + some.len(), found);
+        }
+
+        // If the key is valid, the error is that of a view, and must be reported.
+        if !are_valid
+            && self.queries.run_if_valid(&action, &self.conversion, &[&json], &mut |_| true)?
+        {
+            lines.clear();
+            self.queries.run(&action, &self.query, &[&json], &mut |line| {
+                lines.push(line.to_owned());
+                lines.len() <= MAX_ROWS
+            })?;
         }
 
         for line in lines {

@@ -244,10 +244,7 @@ impl<R> TableReader<R> {
         }
         error.within(
             "",
-            &format!(
-                "; the script declares the PRIMARY KEY ({}), which must be the same",
-                self.key
-            ),
+            format!("; the script declares the PRIMARY KEY ({}), which must be the same", self.key),
         )
     }
 }
@@ -294,7 +291,7 @@ impl<R: SourceReader<Item: IntoChange>> SourceReader for TableReader<R> {
     }
 }
 
-/// What a row gets from the place at which it was read.
+/// The values that a row gets from the place at which it was read.
 struct Labels {
     times: Vec<usize>,
     origin: RecordOrigin,

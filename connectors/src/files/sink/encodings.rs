@@ -91,6 +91,15 @@ impl FileSink<CsvOut> {
     }
 }
 
+#[cfg(feature = "avro")]
+impl<T> FileSink<crate::format::avro::AvroFileOut<T>> {
+    /// Starts without a check of the type against the schema. Use it if `Serialize` and `Deserialize` of the type differ.
+    pub fn skip_type_check(mut self) -> Self {
+        self.encode = self.encode.skip_type_check();
+        self
+    }
+}
+
 impl FileSink<JsonLinesOut> {
     /// Creates a sink that writes one JSON value per line.
     ///

@@ -189,11 +189,15 @@ impl<T> AvroFileOut<T> {
         let schema = schema.trim_start_matches('\u{feff}').to_owned();
         AvroFileOut { format, schema, marker, needs_header: false, block: Vec::new(), count: 0 }
     }
+
+    pub(crate) fn skip_type_check(self) -> Self {
+        AvroFileOut { format: self.format.skip_type_check(), ..self }
+    }
 }
 
 impl<T> Clone for AvroFileOut<T> {
     fn clone(&self) -> Self {
-        AvroFileOut::new(&self.schema)
+        AvroFileOut { format: self.format.clone(), ..AvroFileOut::new(&self.schema) }
     }
 }
 

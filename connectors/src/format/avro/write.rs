@@ -10,7 +10,7 @@ use crate::mapping::decimal::Decimal;
 use crate::mapping::misfit::{Cause, Misfit, Result};
 use crate::mapping::numbers::{Scale, narrow, parse_non_finite};
 use crate::mapping::short_text::ShortText;
-use crate::mapping::times::{Time, is_timestamp};
+use crate::mapping::times::{Time, is_timestamp, millis_in};
 use compound::Compound;
 use serde::{Serialize, Serializer};
 use std::fmt::{Display, LowerExp};
@@ -253,6 +253,7 @@ fn rank_for_text(node: &Node, text: &str, has_rivals: bool) -> u8 {
         (_, Logical::Uuid) if has_rivals && uuid::Uuid::try_parse(text).is_ok() => 3,
         (Kind::Bytes, Logical::None) => 2,
         (Kind::Fixed(_), _) | (_, Logical::Time(_) | Logical::Decimal(_)) => 1,
+        (Kind::Long, _) => millis_in(text).is_some().into(),
         _ => 0,
     }
 }
@@ -325,6 +326,7 @@ impl<'o, 'a> Serializer for Slot<'o, 'a> {
                 self.out.bytes.extend_from_slice(text.as_bytes());
             }
             (_, Logical::Time(time)) => self.integer(time.parse(text)?.into())?,
+            (Kind::Long, _) if let Some(millis) = millis_in(text) => self.out.long(millis),
             (Kind::Float | Kind::Double, _) => {
                 self.float(text.parse::<f64>().map_err(Misfit::value)?)?
             }

@@ -197,6 +197,11 @@ fn to_value(tree: &Tree<'_>, kind: &Kind) -> Result<Value> {
     {
         return to_value(&Tree::Integer(time.millis()?.into()), kind);
     }
+    if let (Tree::Text(text), Kind::Int64 | Kind::Uint64 | Kind::Sint64) = (tree, kind)
+        && let Some(millis) = crate::mapping::times::millis_in(text)
+    {
+        return to_value(&Tree::Integer(millis.into()), kind);
+    }
 
     Ok(match kind {
         Kind::Bool => Value::Bool(tree.read(true)?),

@@ -43,6 +43,8 @@ pub(super) struct Reading {
     /// `true` after the reader has reached the end. The last offsets can be transaction markers, which are never
     /// delivered, so `next` alone would show a lag.
     at_end: AtomicBool,
+    /// The end at the first update; `i64::MAX` until then.
+    first_end: AtomicI64,
     over: AtomicBool,
     lag: Gauge,
 }
@@ -60,6 +62,11 @@ impl Reading {
         self.at_end.store(true, SeqCst);
     }
 
+    /// Returns `true` if all that the partition had at the first update was read. A busy one never reports its end.
+    pub(super) fn has_passed_first_end(&self) -> bool {
+        self.next.load(SeqCst) >= self.first_end.load(SeqCst)
+    }
+
     /// Marks that the partition is no longer read.
     pub(super) fn over(&self) {
         self.over.store(true, SeqCst);
@@ -67,6 +74,7 @@ impl Reading {
 
     /// Returns the number of offsets from the read position to `end`.
     fn upto(&self, begin: i64, end: i64) -> i64 {
+        self.first_end.fetch_min(end, SeqCst);
         let next = self.next.load(SeqCst);
         // Offsets up to `end` may be markers that no consumer gets, so they count as read.
         if self.at_end.swap(false, SeqCst) {
@@ -124,6 +132,7 @@ impl Lag {
             partition: split.partition,
             next: AtomicI64::new(split.next),
             at_end: AtomicBool::new(false),
+            first_end: AtomicI64::new(i64::MAX),
             over: AtomicBool::new(false),
             lag: group.gauge("partition.lag"),
         });

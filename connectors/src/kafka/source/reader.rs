@@ -424,7 +424,8 @@ impl<D: Deserializer> SourceReader for KafkaReader<D> {
 
     fn has_caught_up(&self) -> bool {
         let is_behind = |partition: &Partition| {
-            partition.queue.is_some() && !partition.is_absent && !partition.has_caught_up
+            let has_caught_up = partition.has_caught_up || partition.reading.has_passed_first_end();
+            partition.queue.is_some() && !partition.is_absent && !has_caught_up
         };
         self.complete && !self.partitions.iter().any(is_behind)
     }

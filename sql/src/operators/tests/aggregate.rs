@@ -1,3 +1,5 @@
+//! Groups against totals that are computed anew from all rows.
+
 use super::*;
 use crate::functions::aggregates::Aggregate;
 use crate::operators::accumulator::Call;

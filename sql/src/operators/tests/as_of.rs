@@ -1,3 +1,5 @@
+//! The temporal join against a search among all versions.
+
 use super::*;
 use crate::operators::as_of::AsOf;
 use crate::operators::pairing::Pairing;

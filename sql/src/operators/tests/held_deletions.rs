@@ -1,3 +1,5 @@
+//! Held deletions against the table that they leave.
+
 use super::*;
 use crate::operators::held_deletions::HeldDeletions;
 use std::time::Duration;

@@ -1,3 +1,5 @@
+//! Joins against nested loops.
+
 use super::*;
 use crate::operators::join::{Bounds, Join};
 use crate::operators::pairing::{Pairing, Side};

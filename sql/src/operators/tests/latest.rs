@@ -1,3 +1,5 @@
+//! The rows of upserts against a map.
+
 use super::*;
 use crate::operators::latest::{Duty, Latest};
 use std::time::Duration;

@@ -1,3 +1,5 @@
+//! Top N against sorting the whole table.
+
 use super::*;
 use crate::operators::top::{Order, Top};
 

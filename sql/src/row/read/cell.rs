@@ -17,10 +17,8 @@ use tidegate_connectors::late_type::STRUCT_NAME;
 const INFERENCE_ADVICE: &str =
     "; the type comes from the first 5,000 rows, so declare the columns with CREATE TABLE";
 
-/// As milliseconds, these are the times from 1653 to 2286. As microseconds, they would all be within months of 1970.
-const LIKELY_MILLIS: Range<i64> = -10_000_000_000_000..10_000_000_000_000;
-/// The milliseconds of 9999-12-31, which databases use for "never".
-const NEVER_MILLIS: Range<i64> = 253_402_214_400_000..253_402_300_800_000;
+/// The milliseconds from 1973 to 2286. As microseconds, they would all be in the first months of 1970.
+const LIKELY_MILLIS: Range<i64> = 100_000_000_000..10_000_000_000_000;
 
 /// Reads the value of one column.
 #[derive(Clone, Copy)]
@@ -49,6 +47,7 @@ impl Cell<'_> {
             DataType::Int64 => return Ok(Value::Int(number)),
             time if time.is_temporal() && self.is_inferred() => None,
             DataType::Timestamp(..) => Some(self.micros_of(number)),
+            DataType::Time32(_) if self.rules.is_from_debezium => self.micros_of_day(number),
             DataType::Date32 => Some(number.saturating_mul(DAY_MICROS)),
             other => return cast(&Value::Int(number), &DataType::Int64, other),
         };
@@ -66,12 +65,20 @@ impl Cell<'_> {
             return as_millis;
         }
 
-        let is_millis = if self.column.data_type == types::FINE_TIMESTAMP {
-            LIKELY_MILLIS.contains(&number) || NEVER_MILLIS.contains(&number)
-        } else {
-            time::checked(as_millis).is_ok()
-        };
-        if is_millis { as_millis } else { time::checked(number).unwrap_or(number.div_euclid(1000)) }
+        // Without a declared precision, only a number that can't be milliseconds tells a finer unit.
+        let is_fine =
+            self.column.digits.is_some_and(|digits| digits > 3) && !LIKELY_MILLIS.contains(&number);
+        if !is_fine && time::checked(as_millis).is_ok() {
+            return as_millis;
+        }
+        time::checked(number).unwrap_or(number.div_euclid(1000))
+    }
+
+    /// Converts Debezium's time of day, which has milliseconds only for one to three digits.
+    fn micros_of_day(self, number: i64) -> Option<i64> {
+        let is_millis = matches!(self.column.digits, Some(1..=3)) && number < DAY_MICROS / 1000;
+        let micros = if is_millis { number.saturating_mul(1000) } else { number };
+        (0..DAY_MICROS).contains(&micros).then_some(micros)
     }
 
     /// Returns `true` if the type that the first rows have suggested would lose a part of this text.

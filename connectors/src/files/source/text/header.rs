@@ -35,11 +35,23 @@ pub(crate) fn is_header(line: &[u8], options: ReadOptions) -> bool {
         Framing::Quoted { delimiter } => char::from(delimiter),
         _ => ',',
     };
-    let fields = line.split([delimiter, ',', ';', '\t', '|']);
+    [delimiter, ',', ';', '\t', '|']
+        .into_iter()
+        .any(|delimiter| names_columns(&line, delimiter, columns))
+}
+
+/// Returns `true` if the fields of a line name most of the columns, or nothing else.
+fn names_columns(line: &str, delimiter: char, columns: &[&str]) -> bool {
+    let mut is_quoted = false;
+    let fields = line.split(|character| {
+        is_quoted ^= character == '"';
+        character == delimiter && !is_quoted
+    });
     let names: Vec<&str> = fields.map(|field| field.trim().trim_matches('"').trim()).collect();
 
     let is_named = |column: &&&str| names.iter().any(|name| name.eq_ignore_ascii_case(column));
-    2 * columns.iter().filter(is_named).count() > columns.len()
+    let named = columns.iter().filter(is_named).count();
+    2 * named > columns.len() || named == names.len()
 }
 
 /// Returns how to cut the records of a file with this header.
