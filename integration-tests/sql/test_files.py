@@ -35,7 +35,7 @@ class Files(unittest.TestCase):
         self.assert_says(f"SELECT * FROM '{rows}'", "the field 'late' is left out")
 
     def test_numbers_that_are_text_get_a_warning(self) -> None:
-        for odd in ("n/a", "#DIV/0!", '"9,5"', '"1,234.50"'):
+        for odd in ("n/a", "$9", "#DIV/0!", '"9,5"', '"1,234.50"'):
             rows = written(a=f"price\n9\n10\n{odd}\n")
             self.assert_says(f"SELECT max(price) FROM {rows}", "'price'", odd.strip('"'))
 
@@ -44,6 +44,9 @@ class Files(unittest.TestCase):
 
     def test_files_with_other_columns(self) -> None:
         rows = written(a="s,n\nx,9\n", b="n,s\n10,y\n")
+        self.assertEqual(answer(f"SELECT max(n) FROM {rows}"), counted([[10]]))
+
+        rows = written(a="s,n\nx,9\n", b="S,N\ny,10\n")
         self.assertEqual(answer(f"SELECT max(n) FROM {rows}"), counted([[10]]))
 
         rows = written(a="s,t,n\nx,x,9\n", b="s,t\ny,y\n")

@@ -101,6 +101,12 @@ struct Sampled<'a> {
     cells: Vec<&'a str>,
 }
 
+impl Sampled<'_> {
+    fn is_named(&self, cell: &str) -> bool {
+        self.name.eq_ignore_ascii_case(cell.trim())
+    }
+}
+
 /// Sorts the cells into their columns. The records may come from several files, each with a header of its own.
 fn gather<'a>(path: &str, records: &'a [StringRecord]) -> PlanResult<Vec<Sampled<'a>>> {
     let mut columns: Vec<Sampled<'a>> = Vec::new();
@@ -121,11 +127,11 @@ fn is_further_header(record: &StringRecord, columns: &[Sampled<'_>]) -> bool {
     let is_named = |column: &&Sampled<'_>| {
         of_cell(&column.name) == DataType::Utf8
             && !column.name.is_empty()
-            && record.iter().any(|cell| cell.trim() == column.name)
+            && record.iter().any(|cell| column.is_named(cell))
     };
     // Most records end the search with their first cells.
     let starts_with_name =
-        record.iter().take(2).any(|cell| columns.iter().any(|column| column.name == cell.trim()));
+        record.iter().take(2).any(|cell| columns.iter().any(|column| column.is_named(cell)));
     starts_with_name && 2 * columns.iter().filter(is_named).count() > record.len()
 }
 
@@ -147,6 +153,9 @@ fn places_of(
         };
 
         let known = columns.iter().position(|column| column.name == name);
+        // A later file may spell a name with other capitals, unless its header has both spellings.
+        let alike = || columns.iter().position(|column| column.is_named(&name));
+        let known = known.or_else(|| alike().filter(|place| !places.contains(place)));
         places.push(known.unwrap_or(columns.len()));
         if known.is_none() {
             columns.push(Sampled { name, cells: Vec::new() });

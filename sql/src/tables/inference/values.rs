@@ -110,8 +110,9 @@ pub fn doubt_about(found: &DataType, cells: &[&str], has_more_rows: bool) -> Opt
     (2 * numbers >= filled.count()).then(|| format!("of the cell '{odd:.40}'"))
 }
 
-/// Also accepts the separators of other countries and of thousands, as in `9,5` or `1,234.50`.
+/// Also accepts the separators of other countries and of thousands, as in `9,5` or `1,234.50`, and units, as in `$9`.
 fn looks_like_number(cell: &str) -> bool {
+    let cell = cell.trim_matches(['$', '€', '£', '¥', '%', ' ']);
     of_cell(&cell.replace(',', "")).is_numeric()
         || cell.starts_with("0,") && of_cell(&cell.replace(',', ".")).is_numeric()
 }
