@@ -13,12 +13,21 @@ from collections import Counter
 from dataclasses import dataclass
 
 from engines import ROOT, SQL, folder, saved, wait_until
-from random_queries import Query, random_query
+from random_queries import Hole, Query, random_query
 from random_tables import COLUMNS, FIRST_MARK, Broker, Row, Sources, Table, Target, read_all
 from test_connectors import sql
 
 QUERIES_OF_A_ROUND = 20
-COPY = Query("SELECT k, g, v, w FROM d", ())
+
+# Each round begins with what chance finds too rarely: a copy, a new last condition, and a column that wasn't stored.
+FIRST_QUERIES = [
+    Query("SELECT k, g, v, w FROM d", ()),
+    Query("SELECT k, g, v, w FROM u WHERE {0}", (Hole(("TRUE", "v > 5"), "TRUE", judges_once=False),)),
+    Query(
+        "SELECT l.k, l.g, l.v, {0} AS w FROM u l JOIN a r ON l.g = r.k",
+        (Hole(("0", "COALESCE(r.w, 77)"), "0", judges_once=False),),
+    ),
+]
 
 # The target of the copy has a row with this key from the start, and its topic begins with the row's deletion.
 OLD_KEY = 77
@@ -63,8 +72,9 @@ class Round:
 
         self.statements = []
         for number in range(QUERIES_OF_A_ROUND):
-            query = random_query(self.dice) if number else COPY
-            target = Target(f"q{number}", self.dice.choice(Target.KINDS) if number else "jdbc", self.broker)
+            is_random = number >= len(FIRST_QUERIES)
+            query = random_query(self.dice) if is_random else FIRST_QUERIES[number]
+            target = Target(f"q{number}", self.dice.choice(Target.KINDS) if is_random else "jdbc", self.broker)
             self.statements.append(Statement(target, query, query))
         self.targets = [statement.target for statement in self.statements]
 
