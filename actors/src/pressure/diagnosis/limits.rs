@@ -25,7 +25,10 @@ pub(super) fn diagnose_threads(actors: &Actors<'_>, interval: &Interval<'_>) -> 
         return None;
     }
     if interval.thread_use(busy) == ThreadUse::Starved {
-        return Some(Diagnosis { is_obstacle: true, ..starved(interval) });
+        // On a busy machine, the short turns of many idle actors add up, too. They hold nothing back.
+        let is_limited =
+            interval.is_full(busy) || actors.highest_busy_share() >= MIN_BUSY_SHARE / 2.0;
+        return is_limited.then(|| Diagnosis { is_obstacle: true, ..starved(interval) });
     }
 
     Some(Diagnosis {

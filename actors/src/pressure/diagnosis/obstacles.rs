@@ -46,6 +46,11 @@ impl<'a> Actors<'a> {
         self.by_task.iter().flatten().map(|actor| actor.busy).sum()
     }
 
+    /// Returns the busy share of the busiest actor.
+    pub fn highest_busy_share(&self) -> f64 {
+        self.by_task.iter().flatten().map(|actor| actor.busy).fold(0.0, f64::max)
+    }
+
     /// Follows the obstacles of a subtask to their end.
     fn find_culprit(&self, mut task: u32, mut subtask: u32) -> Option<Culprit> {
         // Obstacles may lead in a circle, as subtasks of one task wait for each other.

@@ -162,6 +162,24 @@ fn full_threads_are_seen_though_no_actor_is_busy_all_the_time() {
 }
 
 #[test]
+fn other_programs_hold_a_job_back_only_if_it_has_work() {
+    let on_a_full_machine = |busy: f64| {
+        let subtasks: Vec<_> = (0..16).map(|n| subtask(n / 8, n % 8, busy, 0.0)).collect();
+        let interval = Interval {
+            subtasks: &subtasks,
+            vertices: &[],
+            event_times: &[],
+            cpu: 0.1,
+            idle: Some(0.0),
+            cores: 4,
+        };
+        diagnose_with_obstacle(&job(8, 1), &interval).0.kind
+    };
+    assert_eq!(on_a_full_machine(0.1), Bottleneck::Source);
+    assert_eq!(on_a_full_machine(0.4), Bottleneck::Processor);
+}
+
+#[test]
 fn a_rate_limit_is_not_a_problem() {
     let limited = waits_for(subtask(0, 0, 0.01, 0.0), BlockedBy::RateLimit);
     let found = seen(&job(1, 1), 0.1, &[limited, subtask(1, 0, 0.01, 0.0)]);

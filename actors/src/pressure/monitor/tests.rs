@@ -86,6 +86,25 @@ fn a_blocked_sink_and_its_producers_are_critical_but_credits_suffice() {
     assert_eq!(of_sink, all, "each level was reached once");
 }
 
+/// A slow consumer grants far fewer credits than the water marks of a wide job, so its account never fills.
+#[test]
+fn levels_do_not_depend_on_the_water_marks() {
+    let levels = |least_credits: u32| {
+        let mut topology = line();
+        for vertex in &mut topology.0[1..] {
+            vertex.least_credits = least_credits;
+            vertex.most_credits = 16 * least_credits;
+        }
+
+        let mut monitor = PressureMonitor::new(topology, PressureSettings::default());
+        let ticks = (1..=40).map(|tick| monitor.tick(&blocked(tick), TICK_INTERVAL, around(0.0)));
+        let reports = ticks.last().expect("there are some").reports;
+        [reports[0].level, reports[1].level]
+    };
+    assert_eq!(levels(1_000_000), levels(1_000));
+    assert_eq!(levels(1_000_000)[1], PressureLevel::Critical);
+}
+
 #[test]
 fn critical_memory_limits_the_source_to_the_slowest_vertex_until_it_is_below_high() {
     let mut monitor = monitor(ThrottlePolicy::OnCritical);
