@@ -164,6 +164,11 @@ impl CheckpointMetadata {
         }
     }
 
+    /// Returns the number of files, without the metadata.
+    pub fn file_count(&self) -> usize {
+        self.all_subtasks().count() + self.shared.len()
+    }
+
     /// Returns the total size of all files, without the metadata.
     pub fn bytes(&self) -> u64 {
         let subtask_files = self.all_subtasks().map(|subtask| &subtask.file);

@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// Is called after some progress.
 pub type Listener = Arc<dyn Fn(Evidence) + Send + Sync>;
@@ -21,6 +22,12 @@ pub enum Evidence {
 
 /// Entries between two calls of the listener, which reads a clock.
 const ENTRIES_PER_CALL: u32 = 16;
+
+/// Fetched bytes between two lines in the log.
+const BYTES_PER_LINE: u64 = 250_000_000;
+
+/// The keyed state that this process has fetched in all of its restores.
+static FETCHED_BYTES: AtomicU64 = AtomicU64::new(0);
 
 thread_local! {
     static LISTENER: RefCell<Option<Listener>> = const { RefCell::new(None) };
@@ -61,6 +68,16 @@ pub fn entry_moved() {
 /// Reports a larger step, such as the download of a file.
 pub fn step_done() {
     report(Evidence::Seen);
+}
+
+/// Reports that a restore has fetched a piece of keyed state. That may go on for minutes, so the log shows how far it is.
+pub fn fetched(bytes: usize) {
+    let before = FETCHED_BYTES.fetch_add(bytes as u64, Relaxed);
+    let total = before + bytes as u64;
+    if total / BYTES_PER_LINE > before / BYTES_PER_LINE {
+        tracing::info!("this process has fetched {} MB of saved state so far", total / 1_000_000);
+    }
+    step_done();
 }
 
 /// Reports that a request is still under way.

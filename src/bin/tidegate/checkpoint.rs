@@ -200,9 +200,7 @@ fn list(all: &[Found], as_json: bool) -> Result<Report, CheckpointError> {
 
         // Unlike a savepoint, a checkpoint has files outside of its folder.
         let (files, size) = match metadata.as_ref().filter(|m| m.kind == BarrierKind::Checkpoint) {
-            Some(m) if m.base.is_some() || !m.shared.is_empty() => {
-                (m.all_subtasks().count() + m.shared.len(), m.bytes())
-            }
+            Some(m) if m.base.is_some() || !m.shared.is_empty() => (m.file_count(), m.bytes()),
             _ => (listed.files, listed.bytes),
         };
 

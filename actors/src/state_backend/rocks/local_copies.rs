@@ -99,6 +99,7 @@ impl LocalCopies {
         let mut local = File::create(target).map_err(unwritable)?;
         let mut write_error = None;
         let fetched = stream_shared(storage, &file.path, file, &mut |chunk| {
+            progress::fetched(chunk.len());
             local.write_all(chunk).map_err(|error| {
                 write_error = Some(error);
                 // Any error ends the download.

@@ -172,36 +172,35 @@ fn start_sweeping(own: PathBuf, interval: Duration) -> Result<Sender<()>> {
     let (sweeping, ended) = channel();
     thread::Builder::new().name("state-sweeper".into()).spawn(move || {
         while ended.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
-            let folders = fs::read_dir(ProcessFolder::state_dir_of(&own));
-            for folder in folders.into_iter().flatten().flatten() {
-                // Our own lock may have failed for a passing reason.
-                if folder.file_name().to_string_lossy().starts_with(PREFIX) && folder.path() != own
-                {
-                    delete_unlocked(&folder.path());
-                }
-            }
+            // Our own lock may have failed for a passing reason.
+            let others = folders_in(ProcessFolder::state_dir_of(&own), PREFIX)
+                .filter(|folder| *folder != own);
+            others.for_each(|folder| delete_unlocked(&folder));
         }
     })?;
     Ok(sweeping)
 }
 
+/// Iterates over the folders whose names have this prefix.
+fn folders_in(state_dir: &Path, prefix: &str) -> impl Iterator<Item = PathBuf> {
+    let all = fs::read_dir(state_dir).into_iter().flatten().flatten();
+    all.filter(move |folder| folder.file_name().to_string_lossy().starts_with(prefix))
+        .map(|folder| folder.path())
+}
+
 /// Deletes the folders of processes that no longer run.
 fn delete_unused(state_dir: &Path) {
-    for folder in fs::read_dir(state_dir).into_iter().flatten().flatten() {
-        let name = folder.file_name();
-        let name = name.to_string_lossy();
-        let path = folder.path();
+    folders_in(state_dir, PREFIX).for_each(|folder| delete_unlocked(&folder));
 
-        if name.starts_with(PREFIX) {
-            delete_unlocked(&path);
-        } else if let Some(rest) = name.strip_prefix(EARLIER_PREFIX)
-            && let Some((process, _)) = rest.split_once('-')
+    for folder in folders_in(state_dir, EARLIER_PREFIX) {
+        let name = folder.file_name().unwrap_or_default().to_string_lossy();
+        if let Some((process, _)) = name[EARLIER_PREFIX.len()..].split_once('-')
             && let Ok(process) = process.parse()
             && !is_running(process)
-            && !has_databases_in_use(&path)
+            && !has_databases_in_use(&folder)
         {
             // This may fail because another process deletes the same folder.
-            drop(fs::remove_dir_all(&path));
+            drop(fs::remove_dir_all(&folder));
         }
     }
 }

@@ -67,8 +67,9 @@ impl RestoredOperator<'_> {
         let mut reader = SectionReader::new(&*origin.storage, path, &sections);
         for group in stored {
             let bytes = reader.next().map_err(|error| self.unreadable(error))?;
-            progress::step_done();
-            visit(group.index.group, bytes.unwrap_or_default())?;
+            let bytes = bytes.unwrap_or_default();
+            progress::fetched(bytes.len());
+            visit(group.index.group, bytes)?;
         }
         Ok(())
     }

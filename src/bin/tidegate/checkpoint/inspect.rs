@@ -20,7 +20,7 @@ pub(crate) fn render(location: &str, metadata: &CheckpointMetadata) -> String {
 }
 
 fn head(location: &str, metadata: &CheckpointMetadata) -> String {
-    let files = metadata.all_subtasks().count() + metadata.shared.len();
+    let files = metadata.file_count();
     let lines = [
         ("folder", location.to_owned()),
         ("job", metadata.job.clone()),
@@ -110,13 +110,20 @@ fn states(metadata: &CheckpointMetadata) -> Table {
             kind(indexes[0].kind).to_owned(),
             paths_only(&indexes[0].key_type),
             paths_only(&indexes[0].value_type),
-            sum(&indexes, DataIndex::entries).to_string(),
+            entries(&indexes),
             bytes(sum(&indexes, DataIndex::bytes)),
             groups,
             largest,
         ]);
     }
     table
+}
+
+/// Returns the number of entries. RocksDB only estimates it, because its files also have replaced and deleted ones.
+fn entries(indexes: &[&StateIndex]) -> String {
+    let count = sum(indexes, DataIndex::entries);
+    let is_estimate = indexes.iter().any(|state| matches!(state.data, DataIndex::Files { .. }));
+    if is_estimate { format!("about {count}") } else { count.to_string() }
 }
 
 fn sum(indexes: &[&StateIndex], of: impl Fn(&DataIndex) -> u64) -> u64 {
