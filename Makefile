@@ -239,11 +239,11 @@ worker-memory: setup ## Run ten workers behind a slow receiver for MINUTES=n, an
 	TIDEGATE_BUDGET_WORKERS=10 TIDEGATE_BUDGET_SECONDS=$$((60 * $(or $(MINUTES),10))) cargo test $(FAST) --test recovery -- --nocapture stay_within_their_memory
 
 # TIDEGATE_GROWTH names the optimised example `accounts`, if it is built already.
-GROWTH = program=$${TIDEGATE_GROWTH:-$$(.ci/example accounts full)} && cargo build $(NO_SQL) --bins --example accounts \
+GROWTH = program=$${TIDEGATE_GROWTH:-$$(.ci/example accounts full)} && cargo build $(NO_SQL) --bins --example accounts --example trickle \
   && TIDEGATE_GROWTH=$$program cargo test $(NO_SQL)
 
 growth: setup ## Count the bytes, requests, threads and memory of a job, at one size and at ten times its width, state and age
-	@$(GROWTH) --test recovery -- --include-ignored --nocapture --quiet --test-threads 1 growth::
+	@$(GROWTH) --test recovery --test kafka -- --include-ignored --nocapture --quiet --test-threads 1 growth::
 
 growth-cluster: export TIDEGATE_GROWTH_MEGABYTES = $(MEGABYTES)
 growth-cluster: export TIDEGATE_GROWTH_CHECKPOINTS = $(CHECKPOINTS)

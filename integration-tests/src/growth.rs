@@ -29,13 +29,15 @@ pub struct Usage {
     pub threads: u64,
     /// The processor time so far.
     pub cpu: Duration,
+    /// The bytes that it has written so far, also to sockets.
+    pub written_bytes: u64,
 }
 
 impl Usage {
     /// Returns the resources of a process; zero if it has ended.
     pub fn of(process: u32) -> Self {
         let read = |file: &str| fs::read_to_string(format!("/proc/{process}/{file}"));
-        let status = read("status").unwrap_or_default();
+        let status = read("status").unwrap_or_default() + &read("io").unwrap_or_default();
         let number = |name: &str| {
             let rest = status.lines().find_map(|line| line.strip_prefix(name))?;
             rest.split_whitespace().next()?.parse::<u64>().ok()
@@ -52,6 +54,7 @@ impl Usage {
             own_kilobytes: number("RssAnon:").unwrap_or(0),
             threads: number("Threads:").unwrap_or(0),
             cpu: Duration::from_millis(10 * ticks),
+            written_bytes: number("wchar:").unwrap_or(0),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 mod broker_faults;
 mod formats;
+mod growth;
 mod sink;
 mod sink_plain;
 mod source;

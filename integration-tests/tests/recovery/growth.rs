@@ -1,5 +1,6 @@
 //! The costs of a job, as counts. `make growth` adds ten times the parallelism and the workers, the state, and the age.
 
+mod event_time;
 mod hot_key;
 mod job;
 
@@ -176,4 +177,19 @@ fn measure_a_wide_job_with_little_state() {
 
     job.resume("failure", &[]);
     job.finish(&[]);
+}
+
+#[test]
+#[ignore = "it measures times: make growth"]
+fn measure_a_restore_by_the_same_build_and_by_another() {
+    let mut job =
+        Job::new(Backend::RocksDb, Size { parallelism: 4, workers: 0, accounts: 4_000_000 });
+    job.state_megabytes = 48;
+    job.fill(&[]);
+    job.resume("failure", &[]);
+    job.rebuild();
+    job.resume("another build", &[]);
+
+    let said = job.finish(&[]);
+    assert!(said.contains("MB of saved state so far"), "{said}");
 }

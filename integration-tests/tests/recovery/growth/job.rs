@@ -46,6 +46,8 @@ pub struct Job {
     pub bucket: MockS3,
     pub size: Size,
     pub interval_ms: u64,
+    /// The memory for state in RocksDB.
+    pub state_megabytes: u32,
     pub environment: Vec<(&'static str, &'static str)>,
     backend: Backend,
     program: PathBuf,
@@ -64,6 +66,7 @@ impl Job {
             bucket,
             size,
             interval_ms: 1_000,
+            state_megabytes: 1,
             environment: Vec::new(),
             backend,
             program,
@@ -216,7 +219,12 @@ impl Job {
             job.args(["--workers", &self.size.workers.to_string()]);
         }
         if self.backend == Backend::RocksDb {
-            job.args(["--state-backend", "rocksdb", "--state-memory", "1"]);
+            job.args([
+                "--state-backend",
+                "rocksdb",
+                "--state-memory",
+                &self.state_megabytes.to_string(),
+            ]);
         }
         self.running = Some(Running(job.args(options).spawn().expect("it starts")));
     }
