@@ -47,19 +47,21 @@ def wait_until(condition: Callable[[], object]) -> None:
         time.sleep(0.02)
 
 
+def newest_checkpoint(state: Path) -> int:
+    """Returns the number of the newest checkpoint that has begun; 0 if there is none."""
+    numbers = [name.removeprefix("chk-") for _, names, _ in os.walk(state) for name in names]
+    return max((int(number) for number in numbers if number.isdigit()), default=0)
+
+
 def run_through_kill(script: str, rate: int, program: str = SQL) -> str:
     """Kills the job after its third checkpoint, and resumes it with another parallelism."""
     state = folder()
     options = [f"--checkpoint-dir={state}", "--checkpoint-interval=100"]
     command = [program, saved(script), "--progress=off", "--parallelism=2", f"--source-rate={rate}", *options]
 
-    def has_third() -> bool:
-        numbers = [name.removeprefix("chk-") for _, names, _ in os.walk(state) for name in names]
-        return any(number.isdigit() and int(number) > 3 for number in numbers)
-
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as job:
         try:
-            wait_until(lambda: job.poll() is not None or has_third())
+            wait_until(lambda: job.poll() is not None or newest_checkpoint(state) > 3)
             assert job.poll() is None, "the job has ended before the kill"
         finally:
             job.kill()

@@ -1,5 +1,6 @@
 """A target equals the query over its sources, also where those change."""
 
+import itertools
 import json
 import os
 import subprocess
@@ -7,7 +8,7 @@ import unittest
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from engines import ROOT, SQL, answer, attempt, counted, files, folder, run, saved, wait_until
+from engines import ROOT, SQL, answer, attempt, counted, files, folder, newest_checkpoint, run, saved, wait_until
 from random_tables import SERVERS, Broker
 from test_connectors import BOUNDED, drop_slot, sql, unique
 
@@ -51,12 +52,18 @@ class WithTables(unittest.TestCase):
     @contextmanager
     def running(self, script: str, *options: str) -> Iterator[subprocess.Popen[str]]:
         self.log = folder() / "log"
-        command = [SQL, saved(script), f"--checkpoint-dir={folder()}", "--checkpoint-interval=100", *options]
+        self.state = folder()
+        command = [SQL, saved(script), f"--checkpoint-dir={self.state}", "--checkpoint-interval=100", *options]
         with self.log.open("w") as log, subprocess.Popen(command, stdout=log, stderr=log, cwd=ROOT, text=True) as job:
             try:
                 yield job
             finally:
                 job.kill()
+
+    def wait_for_sweep(self) -> None:
+        """Waits until the job has forgotten what has expired, which it does more often than it takes five checkpoints."""
+        last = newest_checkpoint(self.state) + 5
+        wait_until(lambda: newest_checkpoint(self.state) >= last)
 
     def wait_for_line(self, job: subprocess.Popen[str], line: str) -> None:
         wait_until(lambda: job.poll() is not None or line in self.log.read_text())
@@ -162,8 +169,65 @@ class Changes(WithTables):
 
         with self.running(script, "--format=json") as job:
             self.wait_for_line(job, '"after":{"n":2,"s":110}')
+            self.wait_for_sweep()
             self.upsert("s", (1, 101))
             self.wait_for_line(job, '"after":{"n":2,"s":111}')
+
+    def test_a_time_to_live_counts_no_result_twice(self) -> None:
+        table = "SET 'table.exec.state.ttl' = '1 ms';" + self.topic("s", "k BIGINT, v BIGINT, p AS PROCTIME()", PLAIN)
+        forgetting = "SET 'table.exec.state.ttl.counted-rows' = 'forget';"
+        newest = "SELECT v FROM (SELECT *, ROW_NUMBER() OVER (PARTITION BY k ORDER BY p DESC) AS n FROM s) WHERE n = 1"
+        values = itertools.count(100)
+
+        for rows in (newest, "SELECT max(v) AS v FROM s GROUP BY k"):
+            query = f"SELECT count(*) AS n, max(v) AS v FROM ({rows})"
+            with self.running(table + query, "--format=json") as job:
+                for _ in range(3):
+                    self.wait_for_sweep()
+                    value = next(values)
+                    self.upsert("s", (1, value))
+                    self.wait_for_line(job, f'"v":{value}}}')
+                changes = [json.loads(line) for line in self.log.read_text().splitlines() if line.startswith("{")]
+                self.assertEqual({change["after"]["n"] for change in changes}, {1})
+                self.assertEqual(sum(change["before"] is None for change in changes), 1)
+
+        self.assertIn("if their keys never end", attempt(table + query, "--check").stderr)
+        self.assertIn("counts twice in the totals", attempt(forgetting + table + query, "--check").stderr)
+
+    def test_a_time_to_live_warns_of_deletions_that_it_loses(self) -> None:
+        tables = "SET 'table.exec.state.ttl' = '1 d';" + self.topic("s", PAIRS, UPSERTS) + self.topic("o", PAIRS, UPSERTS)
+        self.assertIn("the deletion of a forgotten row", attempt(tables + "INSERT INTO o SELECT v, k FROM s", "--check").stderr)
+        self.assertNotIn("warning", attempt(tables + "INSERT INTO o SELECT k, v FROM s", "--check").stderr)
+
+    def test_upserts_warn_of_a_later_start(self) -> None:
+        table = self.topic("s", PAIRS, UPSERTS).replace("earliest-offset", "latest-offset")
+        self.assertIn("'s' ignores 'scan.startup.mode'", attempt(table + "SELECT * FROM s", "--check").stderr)
+
+    def test_a_deletion_needs_its_key_which_may_be_null(self) -> None:
+        table = self.topic("s", PAIRS, UPSERTS + BOUNDED)
+
+        def send(key: str | None, value: str | None) -> None:
+            self.broker.producer.produce(self.topics["s"], value, key, partition=0)
+            self.assertEqual(self.broker.producer.flush(60), 0)
+
+        send('{"k": null}', '{"k": null, "v": 1}')
+        send('{"k": 1}', '{"k": 1, "v": 2}')
+        send('{"k": null}', None)
+        self.assertEqual(answer(table + "SELECT * FROM s"), counted([[1, 2]]))
+
+        send(None, None)
+        self.assertIn("the key is null", attempt(table + "SELECT * FROM s").stderr)
+
+    def test_an_awaited_table_also_feeds_windows(self) -> None:
+        tables = self.topic("e", "k BIGINT", PLAIN + BOUNDED)
+        tables += self.topic("t", f"{PAIRS}, t AS TO_TIMESTAMP_LTZ(v, 3), WATERMARK FOR t AS t - INTERVAL '1' DAY", PLAIN + BOUNDED)
+        self.send("e", *((key, {"k": key}) for key in range(100)))
+        self.upsert("t", *((key, key * 100) for key in range(100)))
+
+        joined = "SELECT 0, count(*) FROM e JOIN t FOR SYSTEM_TIME AS OF PROCTIME() ON e.k = t.k"
+        windows = "SELECT 1, count(*) FROM t GROUP BY TUMBLE(t, INTERVAL '5' SECOND)"
+        found = answer(f"{tables} {joined} UNION ALL {windows}", "--parallelism=3")
+        self.assertEqual(found, counted([[0, 100], [1, 50], [1, 50]]))
 
     def test_a_key_that_is_not_that_of_the_source_is_an_error(self) -> None:
         table = self.topic("s", "k BIGINT, m STRING PRIMARY KEY", DEBEZIUM + BOUNDED)
@@ -247,6 +311,7 @@ class Changes(WithTables):
             ("char(5)", "STRING", "'ab'", "'ab'", "'abcdefg'"),
             ("uuid", "STRING", f"'{code}'", f"'{code.upper()}'", "''"),
             ("integer", "BIGINT", "7", "7", "3000000000"),
+            ("bytea", "BYTES", "'ab'", "CAST('ab' AS BYTES)", "CAST('YWI=' AS BYTES)"),
         ]:
             with self.subTest(stored):
                 table = self.database(f"k {stored} PRIMARY KEY, v BIGINT")
@@ -278,3 +343,17 @@ class Changes(WithTables):
         self.send("s", (1, {"op": "c", "after": {"k": 1, **row}, "source": {}}))
 
         self.assertEqual(answer(table + "SELECT * FROM s"), counted([[1, *(text for _, text in cases.values())]]))
+
+    def test_a_number_that_fits_two_units_gets_a_warning_unless_the_script_names_one(self) -> None:
+        table = self.topic("s", "k BIGINT PRIMARY KEY, t TIMESTAMP(6)", DEBEZIUM + BOUNDED)
+        for key, number in enumerate([-315_619_200_000, 169_948_800_000_000]):
+            self.send("s", (key, {"op": "c", "after": {"k": key, "t": number}, "source": {}}))
+        query = "SELECT CAST(t AS DATE) FROM s"
+
+        self.assertEqual(answer(table + query), counted([["1960-01-01"], ["1975-05-22"]]))
+        self.assertIn("in 't' fits two units", attempt(table + query).stderr)
+
+        for unit, days in [("milliseconds", ["1960-01-01", "7355-06-19"]), ("microseconds", ["1969-12-28", "1975-05-22"])]:
+            named = table.replace(DEBEZIUM, f"{DEBEZIUM}, 'debezium-json.timestamp-unit' = '{unit}'")
+            self.assertEqual(answer(named + query), counted([day] for day in days))
+            self.assertNotIn("warning", attempt(named + query).stderr)

@@ -1,17 +1,26 @@
 """All types come back from each format and server, and a query between topics is edited on a cluster."""
 
+import json
 import os
+import socket
 import subprocess
 import unittest
 import uuid
+from pathlib import Path
 
-from engines import PROGRAMS, answer, attempt, counted, files, folder, run, saved, wait_until
+from engines import PROGRAMS, ROOT, answer, attempt, counted, files, folder, run, saved, wait_until
 from test_edits import run_until
 
 COLUMNS = "i INT, b BOOLEAN, f FLOAT, m DECIMAL(22, 2), s VARCHAR, d DATE, c TIME(3), t TIMESTAMP(6)"
 VALUES = """1, true, 0.5, 12345678901234567890.12, 'a,"b', DATE '2024-02-29', TIME '10:20:30',
     TIMESTAMP '2024-02-29 10:20:30.450123'"""
-NESTED = (", y BYTES, r ROW<n BIGINT, l ARRAY<STRING>>", ", CAST('x' AS BYTES), ROW(1, ARRAY['a', NULL])")
+BYTES = (", y BYTES", ", CAST('x' AS BYTES)")
+NESTED = (BYTES[0] + ", r ROW<n BIGINT, l ARRAY<STRING>>", BYTES[1] + ", ROW(1, ARRAY['a', NULL, 'b, c]', ''])")
+PROTO = """syntax = "proto2"; import "google/protobuf/timestamp.proto";
+    message Row {
+        optional int32 i = 1; optional bool b = 2; optional float f = 3; optional string m = 4; optional string s = 5;
+        optional string d = 6; optional string c = 7; optional google.protobuf.Timestamp t = 8; optional bytes y = 9;
+    }"""
 TOTALS = "k BIGINT PRIMARY KEY, n BIGINT, s BIGINT"
 BOUNDED = ", 'scan.bounded.mode' = 'latest-offset'"
 
@@ -49,20 +58,55 @@ class Connectors(unittest.TestCase):
         self.addCleanup(sql, f"DROP TABLE {name}")
         return f"WITH ('connector' = 'jdbc', 'url' = '${{TIDEGATE_POSTGRES}}', 'table-name' = '{name}');"
 
+    def registry(self) -> str:
+        """Starts a schema registry, and returns its address."""
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            port = free.getsockname()[1]
+        server = subprocess.Popen([ROOT / ".ci/formats", "registry", str(port)], stdout=subprocess.DEVNULL)
+        self.addCleanup(server.wait)
+        self.addCleanup(server.kill)
+
+        url = f"http://127.0.0.1:{port}/apis/ccompat/v6"
+        # The first registration is slow, and may time out on a busy machine.
+        first = topic("kafka", f"'format' = 'avro-confluent', 'avro-confluent.url' = '{url}'")
+        wait_until(lambda: attempt(f"CREATE TABLE x (n INT) {first} INSERT INTO x VALUES (1)").returncode == 0)
+        return url
+
+    def assert_types_come_back(self, place: str, more: tuple[str, str]) -> None:
+        with self.subTest(place):
+            table = f"CREATE TABLE x ({COLUMNS}{more[0]}) {place}"
+            nulls = ", ".join(["NULL"] * (10 if more == NESTED else 9))
+            rows = f"SELECT {VALUES}{more[1]} UNION ALL SELECT {nulls}"
+
+            run(f"{table} INSERT INTO x {rows}")
+            read, written = (run(text, "--format=csv").splitlines() for text in (f"{table} SELECT * FROM x", rows))
+            self.assertCountEqual(read[1:], written[1:])
+
     def test_types_come_back(self) -> None:
         places = [files(folder(), name) for name in ("csv", "json", "parquet", "avro")]
         places += [topic("kafka", f"'format' = '{name}'") for name in ("csv", "json", "avro", "msgpack")]
 
-        for place in [*places, self.database(COLUMNS)]:
-            with self.subTest(place):
-                columns, values = ("", "") if "'csv'" in place or "'jdbc'" in place else NESTED
-                nulls = ", ".join(["NULL"] * (10 if columns else 8))
-                table = f"CREATE TABLE x ({COLUMNS}{columns}) {place}"
-                rows = f"SELECT {VALUES}{values} UNION ALL SELECT {nulls}"
+        for place in places:
+            self.assert_types_come_back(place, NESTED)
+        self.assert_types_come_back(self.database(f"{COLUMNS}, y BYTEA"), BYTES)
 
-                run(f"{table} INSERT INTO x {rows}")
-                read, written = (run(text, "--format=csv").splitlines() for text in (f"{table} SELECT * FROM x", rows))
-                self.assertCountEqual(read[1:], written[1:])
+    def test_types_come_back_through_a_registry(self) -> None:
+        url = self.registry()
+        types = {"i": "integer", "b": "boolean", "f": "number", "m": "number", "r": "object"}
+        properties = {name: {"type": [types.get(name, "string"), "null"]} for name in "ibfmsdctyr"}
+        schema = json.dumps({"type": "object", "properties": properties})
+
+        for name, more in [("avro-confluent", ""), ("json-confluent", f", 'json-confluent.schema' = '{schema}'")]:
+            self.assert_types_come_back(topic("kafka", f"'format' = '{name}', '{name}.url' = '{url}'{more}"), NESTED)
+
+    def test_types_come_back_from_protobuf(self) -> None:
+        source = Path(saved(PROTO, "row.proto"))
+        descriptors = source.with_suffix(".pb")
+        options = [f"-I{source.parent}", "--include_imports", f"--descriptor_set_out={descriptors}"]
+        subprocess.run([ROOT / ".ci/formats", "protoc", *options, source], check=True)
+
+        protobuf = f"'format' = 'protobuf', 'protobuf.descriptor-set' = '{descriptors}', 'protobuf.message' = 'Row'"
+        self.assert_types_come_back(topic("kafka", protobuf), BYTES)
 
     def test_upserts_and_lookups(self) -> None:
         table = f"CREATE TABLE x ({TOTALS}) {self.database(TOTALS)}"
@@ -135,6 +179,11 @@ class Connectors(unittest.TestCase):
         job = tidegate("run", "--detach", saved(query), *options)
         wait_for("1,2,0\n")
 
-        tidegate("upgrade", "--allow-slower", job, saved(query.replace("(*), 0", "(*), sum(v)")), *options)
+        edited = saved(query.replace("(*), 0", "(*), sum(v)"))
+        self.assertIn("didn't store sum(v)", tidegate("upgrade", "--check", job, edited, *options))
+        with self.assertRaisesRegex(AssertionError, r"drops the running totals of count\(\*\)"):
+            tidegate("upgrade", "--check", job, saved(query.replace("count(*)", "max(v)")), *options)
+
+        tidegate("upgrade", "--allow-slower", job, edited, *options)
         run(tables + "INSERT INTO e VALUES (1, 30), (2, 40)")
         wait_for("1,3,\n2,1,40\n")

@@ -49,6 +49,10 @@ class Files(unittest.TestCase):
         rows = written(a="s,n\nx,9\n", b="S,N\ny,10\n")
         self.assertEqual(answer(f"SELECT max(n) FROM {rows}"), counted([[10]]))
 
+        for first, second in (",;", ";,", ";\t"):
+            rows = written(a="s,n\nx,9\n".replace(",", first), b="s,n\ny,10\n".replace(",", second))
+            self.assertEqual(answer(f"SELECT max(n) FROM {rows}"), counted([[10]]))
+
         rows = written(a="s,t,n\nx,x,9\n", b="s,t\ny,y\n")
         self.assert_says(f"SELECT * FROM {rows}", "lacks the column 'n'")
 

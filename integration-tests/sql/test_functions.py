@@ -4,7 +4,7 @@ import json
 import unittest
 from collections.abc import Callable
 
-from engines import HERE, Flink, applied, files, folder, run, saved
+from engines import HERE, Flink, answer, applied, counted, files, folder, run, saved
 
 ANSWERS = HERE / "answers-of-flink.json"
 COLUMNS = "k INT, i INT, z INT, n INT, d DOUBLE, m DECIMAL(10, 2), s STRING, e STRING, j STRING, t TIMESTAMP(3)"
@@ -36,6 +36,9 @@ def evaluate(engine: Callable[[str], object]) -> dict[str, str]:
 class Functions(unittest.TestCase):
     def test_results_are_those_of_flink(self) -> None:
         self.assertEqual(set(evaluate(run).items()), set(json.loads(ANSWERS.read_text()).items()))
+
+    def test_a_pattern_cuts_no_number(self) -> None:
+        self.assertEqual(answer("SELECT TO_DATE('05/01/20245', 'dd/MM/yyyy')"), counted([[None]]))
 
 
 if __name__ == "__main__":

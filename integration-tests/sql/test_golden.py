@@ -7,6 +7,7 @@ import subprocess
 import unittest
 from pathlib import Path
 
+import test_edits
 from engines import HERE, ROOT, attempt, files, folder, run, saved
 from test_connectors import sql
 from test_edits import copy, run_until
@@ -137,6 +138,28 @@ def rows_of(table: str) -> str:
 class Golden(unittest.TestCase):
     def test_times_in_keys(self) -> None:
         resume(golden("0.1.1-times-in-keys", TIMES_IN_KEYS), TIMES_IN_KEYS)
+
+    def test_what_a_savepoint_does_not_tell_gets_a_notice(self) -> None:
+        finer = AFTER.replace(".125", ".125999")
+        for old, new, lines in [
+            ("GROUP BY t;", "GROUP BY t HAVING sum(v) > 0;", ["can't tell whether version 0.1.1 wrote its rows"]),
+            ("TIMESTAMP(3)", "TIMESTAMP(0)", ["declare the times as TIMESTAMP(3)"]),
+            ("TIMESTAMP(3)", "TIMESTAMP(6)", ["keeps the times in its keys to milliseconds", "+U[2024-01-01 10:00:00.125, 11]"]),
+        ]:
+            savepoint = golden("0.1.1-times-in-keys", TIMES_IN_KEYS)
+            run_until(script(finer, TIMES_IN_KEYS).replace(old, new), ["q0> +I[b, 16]", *lines], f"--restore={savepoint}")
+
+    def test_a_null_from_an_earlier_edit_is_taken_back(self) -> None:
+        groups = "SELECT k, count(*) AS n, max(v) AS m FROM e GROUP BY k"
+        first = f"SELECT k, n, 0 FROM (SELECT *, ROW_NUMBER() OVER (PARTITION BY k ORDER BY n) AS r FROM ({groups}) g) q WHERE r = 1"
+        edited = first.replace("n, 0", "n, m")
+
+        kept = HERE / "golden/0.1.1-edited"
+        if not kept.exists():
+            stopped = run_until(test_edits.script("a,1,1,1\n", first), ["q1> +I[a, 1, 0]"], program=released())
+            text = test_edits.script("a,2,2,2\n", edited)
+            shutil.copytree(run_until(text, ["q1> +U[a, 2, NULL]"], f"--restore={stopped}", program=released()), kept)
+        run_until(test_edits.script("a,3,3,3\n", edited), ["q1> +U[a, 3, NULL]"], f"--restore={copy(kept)}")
 
     def test_windows_and_a_join_in_processing_time(self) -> None:
         resume(golden("0.1.1-processing-time", PROCESSING_TIME), PROCESSING_TIME)

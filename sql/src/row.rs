@@ -6,6 +6,7 @@ pub mod arrays;
 pub mod cast;
 pub mod decimal;
 pub mod layout;
+mod nested;
 mod read;
 pub mod text;
 pub mod time;

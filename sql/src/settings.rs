@@ -4,9 +4,13 @@ use crate::options::{Options, Setting, is_listed};
 use crate::problem::PlanResult;
 use tidegate::prelude::*;
 
+/// Tells whether the time to live also applies to changing rows that are summed or ranked.
+pub const COUNTED_ROWS: &str = "table.exec.state.ttl.counted-rows";
+
 const KNOWN: &[&str] = &[
     "execution.runtime-mode",
     "table.exec.state.ttl",
+    COUNTED_ROWS,
     "table.exec.source.idle-timeout",
     "table.exec.on-error",
     "table.exec.dead-letters.path",
@@ -32,6 +36,7 @@ const IGNORED: &[&str] = &[
 pub struct Settings {
     pub is_batch: bool,
     pub time_to_live: Option<i64>,
+    pub keeps_counted_rows: bool,
     pub idle_timeout: Option<Duration>,
     pub dead_letters: Option<DeadLetters>,
     pub options: Options,
@@ -63,6 +68,7 @@ impl Settings {
         Ok(Settings {
             is_batch: is("execution.runtime-mode", "streaming", "batch")?,
             time_to_live: positive("table.exec.state.ttl")?.map(|time| time.as_millis() as i64),
+            keeps_counted_rows: !is(COUNTED_ROWS, "keep", "forget")?,
             idle_timeout: positive("table.exec.source.idle-timeout")?,
             dead_letters: is("table.exec.on-error", "fail", "dead-letters")?
                 .then(|| DeadLetters::file(path)),

@@ -7,6 +7,7 @@ mod aggregate;
 mod columns;
 mod edits;
 mod flow;
+mod forgetting;
 mod join;
 mod names;
 mod output;
@@ -28,6 +29,7 @@ use crate::settings::Settings;
 use crate::tables::Table;
 use columns::{ColumnInfo, Id, conjuncts, resolve};
 use datafusion_expr::{Distinct, Expr, LogicalPlan};
+use forgetting::Lasting;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -63,8 +65,7 @@ struct Traits {
     changes: bool,
     /// Its step gets such rows, so it may show the result of [half an update](crate::operators::held).
     has_halves: bool,
-    /// Rows come from a table of changes, which may take them back at any later time.
-    is_permanent: bool,
+    lasting: Lasting,
     is_bounded: bool,
     /// Describes the tables below it. Checkpoints contain this text.
     tables: String,
@@ -75,6 +76,12 @@ struct Traits {
 }
 
 impl Traits {
+    /// Returns the traits of a `GROUP BY` or a `ROW_NUMBER` that has this input.
+    fn of_results(&self, changes: bool) -> Self {
+        let lasting = if changes { self.lasting.max(Lasting::AsResults) } else { Lasting::No };
+        Traits { lasting, ..self.with_changes(changes) }
+    }
+
     /// Returns the traits of a step that has this input.
     fn with_changes(&self, changes: bool) -> Self {
         Traits { changes, has_halves: self.changes, key: None, ..self.clone() }
@@ -86,7 +93,7 @@ impl Traits {
         Traits {
             changes,
             has_halves: changes,
-            is_permanent: self.is_permanent || other.is_permanent,
+            lasting: self.lasting.max(other.lasting),
             is_bounded: self.is_bounded && other.is_bounded,
             tables: format!("{} and {}", self.tables, other.tables),
             sources: [&self.sources[..], &other.sources].concat(),
@@ -223,29 +230,5 @@ impl<'a> Planner<'a> {
 
     fn at_once(&self) -> Timing {
         Timing::AtOnce { time_to_live: self.settings.time_to_live }
-    }
-
-    /// Returns `true` if the rows of an input must outlast the time to live, because a step `is_counting` them.
-    fn must_keep(&mut self, input: &Traits, is_counting: bool) -> bool {
-        let must_keep = input.is_permanent && is_counting && self.settings.time_to_live.is_some();
-        if must_keep {
-            let warning = "'table.exec.state.ttl' doesn't apply to the rows of a table of changes that are summed or ranked, \
-                           nor to their results: the update of a forgotten row would count it twice";
-            flow::position_or_push(&mut self.warnings, warning.to_owned());
-        }
-        must_keep
-    }
-
-    /// Warns of what a time to live does to a step whose rows change.
-    fn warn_of_forgetting(&mut self, input: &Traits, demand: &flow::Demand) {
-        let is_copy = demand.reader.as_ref().is_none_or(reader::Reader::has_key_of_step);
-        let warning = if demand.is_counted() {
-            "with 'table.exec.state.ttl', a group or row that is forgotten and comes again counts twice in the totals and ranks over it"
-        } else if input.is_permanent && !is_copy {
-            "with 'table.exec.state.ttl', the deletion of a forgotten row reaches only a target with the key of its table, and through no join"
-        } else {
-            return;
-        };
-        flow::position_or_push(&mut self.warnings, warning.to_owned());
     }
 }

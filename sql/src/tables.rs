@@ -162,6 +162,7 @@ impl Table {
         table.check_metadata()?;
         if let Connector::Kafka(kafka) = &table.connector {
             warnings.extend(kafka.cut_times(&table));
+            warnings.extend(kafka.ignored_start(&table));
         }
         Ok(table)
     }

@@ -37,19 +37,18 @@ impl Queries {
             .map_err(|error| explain(&self.server.config, action, error.into()))
     }
 
-    /// Runs a query like [`Queries::run`], but returns `false` if a value doesn't fit the type to which the query converts it.
+    /// Runs a query like [`Queries::run`], but returns the inner error if a value doesn't fit the type to which the query converts it.
     pub fn run_if_valid(
         &mut self,
         action: &str,
         query: &str,
         parameters: &[&str],
         take: &mut dyn FnMut(&str) -> bool,
-    ) -> Result<bool> {
-        match self.try_run(query, parameters, take) {
-            Ok(()) => Ok(true),
-            Err(error) if is_invalid_value(&error) => Ok(false),
-            Err(error) => Err(explain(&self.server.config, action, error.into())),
-        }
+    ) -> Result<Result> {
+        let Err(error) = self.try_run(query, parameters, take) else { return Ok(Ok(())) };
+        let is_invalid = is_invalid_value(&error);
+        let error = explain(&self.server.config, action, error.into());
+        if is_invalid { Ok(Err(error)) } else { Err(error) }
     }
 
     fn try_run(

@@ -75,7 +75,7 @@ fn read(
         let text = values[0].text();
         let micros = match &format {
             Some(format) => parse(format, text),
-            None => time::parse_leniently(text),
+            None => time::parse_leniently(text).or_else(|| parse(DEFAULT_FORMAT, text)),
         };
 
         Ok(match micros {
@@ -94,10 +94,13 @@ fn parse_whole(format: &str, text: &str) -> Option<i64> {
     by_pattern.or_else(|| time::parse_leniently(text))
 }
 
-/// Reads the start of a text. As in Flink, anything may follow.
+/// Reads the start of a text. As in Flink, anything may follow, unless it continues the last number.
 fn parse_start(format: &str, text: &str) -> Option<i64> {
-    let (parts, _) = BrokenDownTime::parse_prefix(format, text).ok()?;
-    complete(parts)
+    let (parts, length) = BrokenDownTime::parse_prefix(format, text).ok()?;
+    let (read, rest) = text.as_bytes().split_at(length);
+    let cuts_number =
+        [read.last(), rest.first()].iter().all(|byte| byte.is_some_and(u8::is_ascii_digit));
+    if cuts_number { None } else { complete(parts) }
 }
 
 /// Takes the parts of the date that a pattern lacks from 1970-01-01.

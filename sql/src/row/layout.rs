@@ -1,7 +1,7 @@
 //! The columns of a table as a format sees them. To the connectors, a [`TableRow`] is a struct like any other.
 
 use super::{Row, Value};
-use arrow::datatypes::{DataType, FieldRef};
+use arrow::datatypes::{DataType, FieldRef, TimeUnit};
 use std::sync::Once;
 use tidegate_connectors::late_type::LateType;
 
@@ -43,6 +43,8 @@ pub struct Rules {
     pub has_schema: bool,
     /// Such numbers have the precision of their column in a database.
     pub is_from_debezium: bool,
+    /// Their unit in columns with microseconds, if the script names it.
+    pub debezium_unit: Option<TimeUnit>,
     /// The columns of times whose precision the script names, with that.
     pub time_digits: Vec<(String, u64)>,
     /// The columns of the primary key, if the table is read as changes.
@@ -62,11 +64,14 @@ pub struct Layout {
 
 /// One column of a [`Layout`].
 pub(super) struct Column {
+    pub name: String,
     /// Its place in a row; `None` if it is skipped.
     pub index: Option<usize>,
     pub data_type: DataType,
     /// The precision of a time, if the script names it.
     pub digits: Option<u64>,
+    /// Used up by the warning that the unit of a time was guessed.
+    pub warning: Once,
     /// The fields of a `ROW`, or the item of an `ARRAY`.
     pub parts: Option<&'static Layout>,
 }
@@ -80,6 +85,7 @@ impl Layout {
     ) -> &'static Layout {
         let names = fields.iter().map(|(field, _)| &*field.name().clone().leak());
         let columns = fields.iter().map(|(field, index)| Column {
+            name: field.name().clone(),
             index: *index,
             data_type: field.data_type().clone(),
             digits: rules
@@ -87,6 +93,7 @@ impl Layout {
                 .iter()
                 .find(|(name, _)| name == field.name())
                 .map(|(_, digits)| *digits),
+            warning: Once::new(),
             parts: match field.data_type() {
                 DataType::Struct(fields) => Some(Layout::whole(fields, rules)),
                 DataType::List(item) => Some(Layout::whole(std::slice::from_ref(item), rules)),

@@ -2,7 +2,7 @@
 
 use super::decimal::{self, Digits};
 use super::time::{self, SECOND_MICROS};
-use super::{Value, ValueResult, types};
+use super::{Value, ValueResult, nested, types};
 use arrow::datatypes::DataType;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use std::fmt::{Debug, UpperExp};
@@ -30,13 +30,7 @@ pub fn show(value: &Value, data_type: &DataType, style: Style) -> String {
             String::from_utf8_lossy(bytes).into_owned()
         }
         (Value::Bytes(bytes), _) => BASE64_STANDARD.encode(&**bytes),
-        (Value::List(items), DataType::Struct(fields)) => {
-            format!("({})", show_all(items, fields.iter().map(|field| field.data_type()), style))
-        }
-        (Value::List(items), DataType::List(item)) => {
-            format!("[{}]", show_all(items, std::iter::repeat(item.data_type()), style))
-        }
-        (Value::List(_), _) => unreachable!("only rows and arrays have items"),
+        (Value::List(items), _) => nested::show(items, data_type, style),
     }
 }
 
@@ -113,6 +107,7 @@ pub fn parse(text: &str, data_type: &DataType) -> ValueResult {
         DataType::Decimal128(_, scale) => {
             decimal::fit(decimal::parse(word, (*scale).into()), data_type).ok()
         }
+        DataType::Struct(_) | DataType::List(_) => nested::parse(word, data_type),
         // Programs that know only floats write 7 as 7.0.
         whole if whole.is_integer() => {
             decimal::fit(word.strip_suffix(".0").unwrap_or(word).parse().ok(), whole).ok()

@@ -3,8 +3,9 @@
 use super::columns::{Id, among, arguments_of, ids_in, reference, references};
 use super::edits::{Memory, of_kind};
 use super::flow::{Compiled, Demand, Time, Wanted, position_or_push};
+use super::reader::Counting;
 use super::window::WindowsStep;
-use super::{Planner, Relation, Step, columns::Role};
+use super::{Lasting, Planner, Relation, Step, columns::Role};
 use crate::functions::aggregates::Aggregate;
 use crate::functions::markers::{END_OF_KEYS, WINDOW_BOUNDS};
 use crate::operators::accumulator::Call;
@@ -195,7 +196,7 @@ impl Planner<'_> {
 
         let is_running = matches!(grouping, Grouping::Keys(Timing::AtOnce { .. }));
         let mut traits =
-            input.traits.with_changes(is_running && (input.traits.changes || !calls.is_empty()));
+            input.traits.of_results(is_running && (input.traits.changes || !calls.is_empty()));
         traits.key = Some(key_ids.clone());
 
         let step = Step::Aggregate(AggregateStep { input, keys: key_ids, calls, grouping, time });
@@ -245,7 +246,7 @@ impl Planner<'_> {
         let has_windows =
             matches!(grouping, Grouping::Windows(..) | Grouping::Keys(Timing::PerWindow));
         let parameters = self.group_parameters(demand, &input, &calls, has_windows, &mut wanted)?;
-        wanted.reader.counts = true;
+        wanted.reader.counting = Counting::Yes;
 
         let mut layout = keys.clone();
         layout.extend(calls.iter().map(|call| call.result));
@@ -262,7 +263,8 @@ impl Planner<'_> {
                 Ok((Node::WindowAggregate(self.flow(input, wanted)?, window, aggregates), layout))
             }
             Grouping::Keys(mut timing) => {
-                if input.traits.changes && self.must_keep(&input.traits, true) {
+                let keeps_input = self.must_keep(input.traits.lasting, Counting::Yes);
+                if keeps_input || self.must_keep(Lasting::AsResults, demand.counting()) {
                     timing = timing.without_expiry();
                 }
                 if timing.expires() {

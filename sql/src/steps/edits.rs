@@ -126,7 +126,7 @@ impl Planner<'_> {
             .fixed(&format!("{side}key"), &key)
             .fixed(&format!("{side}input"), kind);
 
-        parameters = parameters.and(self.key_precision(side, &wanted.keys)?);
+        parameters = parameters.and(self.key_precision(side, &wanted.keys));
         for value in &wanted.keys {
             let name = format!("type of {side}key {}", self.name_of(value));
             parameters = parameters.fixed(&name, types::name(&self.type_of(value)?));
@@ -146,7 +146,7 @@ impl Planner<'_> {
             .changeable(&format!("{side}table"), &input.traits.tables, move |_| may_move);
 
         let description = format!("'{}' by {key} where {condition}", demand.uid);
-        wanted.reader = Reader::storing(description, demand.is_counted());
+        wanted.reader = Reader::storing(description, demand.counting());
 
         let name = format!("{side}WHERE");
         Ok(parameters.and(self.review(demand, move |saved| {
@@ -250,8 +250,7 @@ impl Planner<'_> {
         let mut finest = None;
         let mut columns = Vec::new();
         for (column, value) in wanted.keys.iter().chain(&wanted.values).enumerate() {
-            let unit =
-                types::finest_unit(&self.type_of(value)?).filter(|_| compared.contains(value));
+            let unit = self.unit_of(value).filter(|_| compared.contains(value));
             finest = finest.max(unit);
             columns.extend((unit == Some(TimeUnit::Microsecond)).then_some(column));
         }
@@ -277,6 +276,11 @@ impl Planner<'_> {
         Ok(parameters.and(review).inherited(&parameter, MICROSECONDS, MILLISECONDS))
     }
 
+    /// Returns the finest unit of the times in a value.
+    pub(super) fn unit_of(&self, value: &Expr) -> Option<TimeUnit> {
+        types::finest_unit(&self.type_of(value).ok()?)
+    }
+
     /// Notices the keys that version 0.1.1 has computed with three digits for each time. Its steps lack `parameter`.
     fn notice_of_other_keys(
         &self,
@@ -284,14 +288,13 @@ impl Planner<'_> {
         parameter: &str,
         compared: &[Expr],
     ) -> PlanResult<StateParameters> {
-        let unit = |value: &Expr| types::finest_unit(&self.type_of(value).ok()?);
         let mut notices = Vec::new();
         for value in compared {
             let is_text_of_time = self.type_of(value)? == DataType::Utf8
                 && value.exists(|part| {
-                    Ok(unit(part).is_some_and(|unit| unit != TimeUnit::Millisecond))
+                    Ok(self.unit_of(part).is_some_and(|unit| unit != TimeUnit::Millisecond))
                 })?;
-            if is_text_of_time || unit(value) == Some(TimeUnit::Second) {
+            if is_text_of_time || self.unit_of(value) == Some(TimeUnit::Second) {
                 notices.push(format!(
                     "has saved {} with times in milliseconds, and may not find those rows again; declare the times as TIMESTAMP(3)",
                     self.name_of(value)
@@ -307,10 +310,10 @@ impl Planner<'_> {
     }
 
     /// Returns the parameters that refuse a coarser type for a time in a key, whose stored values would never be found again.
-    fn key_precision(&self, side: &str, keys: &[Expr]) -> PlanResult<StateParameters> {
+    fn key_precision(&self, side: &str, keys: &[Expr]) -> StateParameters {
         let mut parameters = StateParameters::default();
         for key in keys {
-            let digits = match types::finest_unit(&self.type_of(key)?) {
+            let digits = match self.unit_of(key) {
                 None => continue,
                 Some(TimeUnit::Second) => "TIMESTAMP(0)",
                 Some(TimeUnit::Millisecond) => "TIMESTAMP(3)",
@@ -320,7 +323,7 @@ impl Planner<'_> {
             let name = format!("precision of {side}key {}", self.name_of(key));
             parameters = parameters.changeable(&name, digits, is_widened);
         }
-        Ok(parameters)
+        parameters
     }
 }
 

@@ -1,7 +1,7 @@
 //! The second pass: compiles a relation for the step that reads it.
 
 use super::columns::{Id, arguments_of, id_of, ids_in};
-use super::reader::{Reader, Use};
+use super::reader::{Counting, Reader, Use};
 use super::{Planner, Relation, Step, Traits};
 use crate::calc::Program;
 use crate::calc::compile::{Compiler, move_last_uses};
@@ -56,9 +56,9 @@ pub struct Demand {
 }
 
 impl Demand {
-    /// Returns `true` if a later step sums or ranks its changing rows.
-    pub fn is_counted(&self) -> bool {
-        self.reader.as_ref().is_some_and(|reader| reader.counts)
+    /// Tells whether a later step sums or ranks its changing rows.
+    pub fn counting(&self) -> Counting {
+        self.reader.as_ref().map_or(Counting::No, |reader| reader.counting)
     }
 
     /// Returns `true` if all its rows go to a table with the same key, which needs no old versions.
@@ -123,7 +123,7 @@ impl Planner<'_> {
             is_table && (demand.forwards_upserts() || reader.has_key_of_step() && has_time_to_live);
         let renews = has_time_to_live
             && reader.usage == Use::Stores
-            && !(traits.is_permanent && reader.counts);
+            && !self.outlasts(traits.lasting, reader.counting);
 
         if guesses || renews { Repeats::Keep } else { Repeats::DropIfKnown }
     }

@@ -173,9 +173,9 @@ impl Planner<'_> {
         let mut traits = left.input.traits.and(&right.input.traits);
 
         // A pair is forgotten with either of its rows, but a row without a partner only with itself.
-        let is_permanent = |side: &JoinInput| side.input.traits.is_permanent;
-        traits.is_permanent = step.sides.iter().all(is_permanent)
-            || step.sides.iter().any(|side| side.is_outer && is_permanent(side));
+        let of_pairs = left.input.traits.lasting.min(right.input.traits.lasting);
+        let outer = step.sides.iter().filter(|side| side.is_outer);
+        traits.lasting = outer.map(|side| side.input.traits.lasting).fold(of_pairs, Ord::max);
 
         let is_endless =
             matches!((step.method, step.timing), (Method::Symmetric(_), Timing::AtOnce { .. }));
@@ -369,7 +369,7 @@ impl Planner<'_> {
             .and(self.precision_parameters(demand, &name, &compared, &mut wanted)?);
 
         let never_expires =
-            input.traits.changes && self.must_keep(&input.traits, demand.is_counted());
+            input.traits.changes && self.must_keep(input.traits.lasting, demand.counting());
         Ok(CompiledInput { flow: self.flow(input, wanted)?, slots, parameters, never_expires })
     }
 }

@@ -2,7 +2,7 @@
 
 use super::columns::{id_of, ids_in, reference, substitute};
 use super::flow::{Wanted, clock_in, position_or_push};
-use super::reader::{Reader, Use};
+use super::reader::{Counting, Reader, Use};
 use super::top::{Ordered, Selection};
 use super::{Planner, Query, Relation, Step};
 use crate::operators::stateful::Timing;
@@ -129,7 +129,8 @@ impl Planner<'_> {
 
         relation.outputs = values;
         let (relation, key) = self.in_order_of(relation, key, Ordered::Changes)?;
-        self.answer(relation, key, fields.clone(), Reader { counts: true, ..Reader::default() })
+        let reader = Reader { counting: Counting::Perhaps, ..Reader::default() };
+        self.answer(relation, key, fields.clone(), reader)
     }
 
     /// Plans `INSERT INTO table (named..) query`.
@@ -225,8 +226,7 @@ impl Planner<'_> {
     }
 
     fn is_rounded(&self, value: &Expr) -> bool {
-        let unit = |value: &Expr| types::finest_unit(&self.type_of(value).ok()?);
-        unit(value) < unit(self.before_rounding(value))
+        self.unit_of(value) < self.unit_of(self.before_rounding(value))
     }
 
     fn is_identified_by(&self, relation: &Relation, keys: &[Expr]) -> bool {

@@ -14,14 +14,22 @@ pub enum Use {
     Stores,
 }
 
+/// Tells whether a reader, or one after it, sums or ranks the rows. They would be wrong for good if one came twice.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Counting {
+    No,
+    /// A program gets them.
+    Perhaps,
+    Yes,
+}
+
 /// The reader of one step.
 #[derive(Clone)]
 pub struct Reader {
     /// Checkpoints contain this text.
     pub description: String,
     pub usage: Use,
-    /// It, or a reader after it, sums or ranks the rows. They would be wrong for good if one came twice.
-    pub counts: bool,
+    pub counting: Counting,
     /// Describes the key and the condition with which the rows reach the result, if no step stores them before that.
     pub result: Option<String>,
     /// It only orders the changes of a result that version 0.1.1 wrote without it.
@@ -36,7 +44,7 @@ impl Default for Reader {
         Reader {
             description: THE_RESULT.to_owned(),
             usage: Use::Shows,
-            counts: false,
+            counting: Counting::No,
             result: None,
             is_new_order: false,
         }
@@ -45,8 +53,8 @@ impl Default for Reader {
 
 impl Reader {
     /// Describes a step that stores rows.
-    pub fn storing(description: String, counts: bool) -> Self {
-        Reader { description, usage: Use::Stores, counts, ..Reader::default() }
+    pub fn storing(description: String, counting: Counting) -> Self {
+        Reader { description, usage: Use::Stores, counting, ..Reader::default() }
     }
 
     pub fn has_key_of_step(&self) -> bool {

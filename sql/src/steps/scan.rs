@@ -2,7 +2,7 @@
 
 use super::columns::{Id, Role, id_of, ids_in, reference, references, substitute};
 use super::flow::{Compiled, Demand, position_or_push};
-use super::{Planner, Relation, Step, Traits};
+use super::{Lasting, Planner, Relation, Step, Traits};
 use crate::catalog::CatalogTable;
 use crate::operators::calc::EventTime;
 use crate::plan::{Node, Plan, Scan};
@@ -59,7 +59,7 @@ impl Planner<'_> {
             Relation::new(name.to_owned(), Step::Scan(source.clone(), ids.clone()), &ids, traits);
         if table.reads_changes() {
             let key: Vec<_> = table.key.iter().map(|column| ids[*column]).collect();
-            relation.traits.is_permanent = true;
+            relation.traits.lasting = Lasting::AsTable;
             relation = self.latest(relation, &references(&key))?;
             let above = |column: &Column| Ok(relation.outputs[id_of(column) - ids[0]].clone());
             outputs = outputs

@@ -3,8 +3,8 @@
 use super::columns::{Id, Role, among, reference};
 use super::edits::{Memory, of_kind};
 use super::flow::{Compiled, Demand, Time, Wanted, position_or_push};
-use super::reader::Reader;
-use super::{Planner, Relation, Step};
+use super::reader::{Counting, Reader};
+use super::{Lasting, Planner, Relation, Step};
 use crate::operators::latest::{Duty, Latest};
 use crate::operators::stateful::{Stateful, Timing};
 use crate::operators::top::{Order, Top};
@@ -197,7 +197,7 @@ impl Planner<'_> {
         let rank = self.add_column("row_number()", DataType::Int64, Role::Plain);
         let outputs = [&columns[..input.outputs.len()], &[rank]].concat();
         let mut traits =
-            input.traits.with_changes(matches!(timing, Timing::AtOnce { .. }) && !keeps_first);
+            input.traits.of_results(matches!(timing, Timing::AtOnce { .. }) && !keeps_first);
         traits.key = Some(
             keys.iter()
                 .map(|index| columns[*index])
@@ -255,9 +255,14 @@ impl Planner<'_> {
             .fixed("limit", selection.limit.map_or("none".to_owned(), |limit| limit.to_string()));
 
         let retracts = input.traits.changes;
-        wanted.reader.counts |= retracts && selection.orders_result.is_none();
+        if retracts && selection.orders_result.is_none() {
+            wanted.reader.counting = Counting::Yes;
+        }
         wanted.reader.is_new_order = selection.orders_result == Some(Ordered::Changes);
-        if timing.expires() && self.must_keep(&input.traits, wanted.reader.counts) {
+        if timing.expires()
+            && (self.must_keep(input.traits.lasting, wanted.reader.counting)
+                || self.must_keep(Lasting::AsResults, demand.counting()))
+        {
             timing = timing.without_expiry();
         }
         if timing.expires() && selection.orders_result.is_none() {

@@ -3,6 +3,7 @@
 use crate::options::{Options, Setting};
 use crate::problem::PlanResult;
 use crate::row::layout::{Notation, Rules};
+use arrow::datatypes::TimeUnit;
 use tidegate::prelude::OnError;
 use tidegate_connectors::format::SchemaRegistry;
 
@@ -30,9 +31,13 @@ impl Kind {
     fn options(self) -> &'static [&'static str] {
         match self {
             Kind::Csv => &["field-delimiter", "null-literal", "header"],
-            Kind::Json | Kind::DebeziumJson => {
-                &["timestamp-format.standard", "fail-on-missing-field", "schema-include"]
-            }
+            Kind::Json => &["timestamp-format.standard", "fail-on-missing-field", "schema-include"],
+            Kind::DebeziumJson => &[
+                "timestamp-format.standard",
+                "fail-on-missing-field",
+                "schema-include",
+                "timestamp-unit",
+            ],
             Kind::RegistryAvro | Kind::RegistryJson | Kind::DebeziumAvro => &[
                 "url",
                 "schema",
@@ -103,6 +108,13 @@ impl Format {
             option.choice(&[("SQL", false), ("ISO-8601", true)])
         })?;
         format.rules.has_iso_times = standard.unwrap_or(false);
+        format.rules.debezium_unit = options.read(&own("timestamp-unit"), |option| {
+            option.choice(&[
+                ("milliseconds", TimeUnit::Millisecond),
+                ("microseconds", TimeUnit::Microsecond),
+            ])
+        })?;
+
         if let Some(option) = options.get(&own("fail-on-missing-field"))
             && option.flag()?
         {

@@ -144,6 +144,15 @@ impl Kafka {
         warnings.collect()
     }
 
+    /// Returns a warning if a table of upserts names a later start, from which it would lack rows.
+    pub fn ignored_start(&self, table: &Table) -> Option<String> {
+        let mode = self.options.text("scan.startup.mode")?;
+        let is_ignored = self.is_upsert && !mode.eq_ignore_ascii_case("earliest-offset");
+        is_ignored.then(|| {
+            format!("'{}' ignores 'scan.startup.mode': 'upsert-kafka' needs all messages to know its rows", table.name)
+        })
+    }
+
     fn properties(&self) -> impl Iterator<Item = (&str, &Setting)> {
         self.options
             .0

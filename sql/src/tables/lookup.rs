@@ -116,7 +116,7 @@ impl LookupTable {
                 let stored_as = self.table.columns[*column].data_type();
                 cast(value, compared_as, stored_as)
                     .ok()
-                    .map(|value| without_zeros(value, stored_as))
+                    .map(|value| for_database(value, stored_as))
                     .filter(|_| !value.is_missing())
                     .filter(|value| !value.text().contains('\0'))
             },
@@ -134,8 +134,14 @@ fn is_match(asked: &Value, found: &[Value]) -> bool {
     })
 }
 
-/// Returns a number without a fraction as an integer, which is the only form that a column of integers takes.
-fn without_zeros(value: Value, data_type: &DataType) -> Value {
+/// Returns a value in the form that the database reads from JSON.
+fn for_database(value: Value, data_type: &DataType) -> Value {
+    if let Value::Bytes(bytes) = &value {
+        let digits: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+        return format!("\\x{digits}").into();
+    }
+
+    // A column of integers takes no fraction, not even zeros.
     let is_same = |whole: &Value| cast(whole, &DataType::Int64, data_type).as_ref() == Ok(&value);
     let whole = data_type.is_numeric().then(|| cast(&value, data_type, &DataType::Int64).ok());
     whole.flatten().filter(is_same).unwrap_or(value)
@@ -187,27 +193,23 @@ impl Database {
         let action = format!("look up rows in '{}'", self.table);
 
         let mut lines = Vec::new();
-        let are_valid = self.queries.run_if_valid(&action, &self.query, &[&json], &mut |line| {
+        let outcome = self.queries.run_if_valid(&action, &self.query, &[&json], &mut |line| {
             lines.push(line.to_owned());
             found.len() + lines.len() <= MAX_ROWS
         })?;
 
-        // No row has a key that its column can't hold. The database doesn't tell which one it is.
-        if !are_valid && keys.len() > 1 {
-            let (some, others) = keys.split_at(keys.len() / 2);
-            self.find(some, first, found)?;
-            return self.find(others, first + some.len(), found);
-        }
+        if let Err(invalid) = outcome {
+            // No row has a key that its column can't hold. The database doesn't tell which one it is.
+            if keys.len() > 1 {
+                let (some, others) = keys.split_at(keys.len() / 2);
+                self.find(some, first, found)?;
+                return self.find(others, first + some.len(), found);
+            }
 
-        // If the key is valid, the error is that of a view, and must be reported.
-        if !are_valid
-            && self.queries.run_if_valid(&action, &self.conversion, &[&json], &mut |_| true)?
-        {
-            lines.clear();
-            self.queries.run(&action, &self.query, &[&json], &mut |line| {
-                lines.push(line.to_owned());
-                lines.len() <= MAX_ROWS
-            })?;
+            // If the key is valid, the error is that of a view.
+            let converted =
+                self.queries.run_if_valid(&action, &self.conversion, &[&json], &mut |_| true)?;
+            return if converted.is_ok() { Err(invalid) } else { Ok(()) };
         }
 
         for line in lines {

@@ -196,7 +196,8 @@ impl Checkpointing {
         if !non_restored.is_empty() && !self.allow_non_restored_state {
             return Err(Error::user(format_args!(
                 "checkpoint {} holds state of {}, which the job '{}' does not have; give operators the \
-                 uid that they had, or drop that state with --allow-non-restored-state",
+                 uid that they had, which SQL makes of names and aliases, or drop that state with \
+                 --allow-non-restored-state",
                 loaded.metadata.id,
                 non_restored.join(", "),
                 job.name

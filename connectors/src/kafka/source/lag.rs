@@ -62,6 +62,11 @@ impl Reading {
         self.at_end.store(true, SeqCst);
     }
 
+    /// Marks that the broker has reported the end of the partition, which is no earlier than its first one.
+    pub(super) fn pass_first_end(&self) {
+        self.first_end.store(i64::MIN, SeqCst);
+    }
+
     /// Returns `true` if all that the partition had at the first update was read. A busy one never reports its end.
     pub(super) fn has_passed_first_end(&self) -> bool {
         self.next.load(SeqCst) >= self.first_end.load(SeqCst)

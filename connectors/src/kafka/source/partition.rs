@@ -33,8 +33,6 @@ pub(super) struct Partition {
     pub is_absent: bool,
     /// The end of the partition, if no record was read since it was reached.
     pub reached_end: Option<i64>,
-    /// `true` once the end was reached, even if records have come since.
-    pub has_caught_up: bool,
     pub reading: Arc<Reading>,
     pub consumer: Arc<Consumer>,
 }
@@ -101,7 +99,7 @@ impl Partition {
                 // Newer records may follow in this batch, and nothing would wake the subtask for them.
                 Some(RDKafkaErrorCode::PartitionEOF) => {
                     self.reached_end = Some(message.offset());
-                    self.has_caught_up = true;
+                    self.reading.pass_first_end();
                     state = ReadState::AtEnd;
                 }
                 Some(code) => {

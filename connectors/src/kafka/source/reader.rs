@@ -151,7 +151,6 @@ impl<D: Deserializer> KafkaReader<D> {
                 is_stalled: false,
                 is_absent: false,
                 reached_end: None,
-                has_caught_up: false,
                 reading: self.lag.of(&split),
                 consumer: consumer.clone(),
                 split,
@@ -424,7 +423,7 @@ impl<D: Deserializer> SourceReader for KafkaReader<D> {
 
     fn has_caught_up(&self) -> bool {
         let is_behind = |partition: &Partition| {
-            let has_caught_up = partition.has_caught_up || partition.reading.has_passed_first_end();
+            let has_caught_up = partition.reading.has_passed_first_end();
             partition.queue.is_some() && !partition.is_absent && !has_caught_up
         };
         self.complete && !self.partitions.iter().any(is_behind)

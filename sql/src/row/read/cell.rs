@@ -5,7 +5,7 @@ use crate::row::cast::cast;
 use crate::row::layout::{Column, Notation, Rules, Typing, is_null_word};
 use crate::row::time::{self, DAY_MICROS};
 use crate::row::{Value, ValueResult, text, types};
-use arrow::datatypes::DataType;
+use arrow::datatypes::{DataType, TimeUnit};
 use serde::Deserialize;
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
@@ -17,8 +17,9 @@ use tidegate_connectors::late_type::STRUCT_NAME;
 const INFERENCE_ADVICE: &str =
     "; the type comes from the first 5,000 rows, so declare the columns with CREATE TABLE";
 
-/// The milliseconds from 1973 to 2286. As microseconds, they would all be in the first months of 1970.
-const LIKELY_MILLIS: Range<i64> = 100_000_000_000..10_000_000_000_000;
+/// The milliseconds from 1653 to 2286, without the years around 1970. As microseconds, they would be within four months of
+/// 1970-01-01. That day itself is left to the microseconds, because databases use it for "no time".
+const LIKELY_MILLIS: Range<u64> = DAY_MICROS as u64..10_000_000_000_000;
 
 /// Reads the value of one column.
 #[derive(Clone, Copy)]
@@ -65,13 +66,32 @@ impl Cell<'_> {
             return as_millis;
         }
 
-        // Without a declared precision, only a number that can't be milliseconds tells a finer unit.
-        let is_fine =
-            self.column.digits.is_some_and(|digits| digits > 3) && !LIKELY_MILLIS.contains(&number);
-        if !is_fine && time::checked(as_millis).is_ok() {
-            return as_millis;
-        }
-        time::checked(number).unwrap_or(number.div_euclid(1000))
+        let as_finer = time::checked(number).unwrap_or(number.div_euclid(1000));
+        let named_unit =
+            self.rules.debezium_unit.filter(|_| self.column.data_type == types::FINE_TIMESTAMP);
+        let is_millis = match named_unit {
+            Some(unit) => unit == TimeUnit::Millisecond,
+            None if time::checked(as_millis).is_err() => false,
+            None if number != 0 && self.column.digits.is_some_and(|digits| digits > 3) => {
+                self.guess_millis(number)
+            }
+            None => true,
+        };
+        if is_millis { as_millis } else { as_finer }
+    }
+
+    /// Decides about a number that is a time in both units. Scripts for version 0.1.1 may declare six digits for milliseconds.
+    #[cold]
+    fn guess_millis(self, number: i64) -> bool {
+        let is_millis = LIKELY_MILLIS.contains(&number.unsigned_abs());
+        self.column.warning.call_once(|| {
+            let unit = if is_millis { "milliseconds" } else { "microseconds" };
+            tracing::warn!(
+                "the time {number} in '{}' fits two units, and is taken for {unit}; name the unit with 'debezium-json.timestamp-unit'",
+                text::printable(&self.column.name)
+            );
+        });
+        is_millis
     }
 
     /// Converts Debezium's time of day, which has milliseconds only for one to three digits.

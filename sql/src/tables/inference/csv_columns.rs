@@ -10,6 +10,9 @@ use arrow::datatypes::DataType;
 use csv::StringRecord;
 use tidegate::prelude::*;
 
+/// The later of two that are equally frequent in a header wins.
+const DELIMITERS: &[u8] = b"|\t;,";
+
 /// Refuses a declared table whose first file has a header that lacks a few of its columns, which is most likely a typo.
 pub fn check_header(path: &str, format: &Format, table: &Table) -> PlanResult {
     // The source reports a missing file.
@@ -47,7 +50,7 @@ fn split(lines: &[String], delimiter: Option<u8>) -> (u8, Vec<StringRecord>) {
     let lines: Vec<&str> =
         lines.iter().map(String::as_str).skip_while(|line| is_above_header(line)).collect();
     let unquoted: String = lines.first().unwrap_or(&"").split('"').step_by(2).collect();
-    let most_used = b"|\t;,"
+    let most_used = DELIMITERS
         .iter()
         .copied()
         .max_by_key(|candidate| unquoted.matches(char::from(*candidate)).count());
@@ -65,12 +68,16 @@ fn split(lines: &[String], delimiter: Option<u8>) -> (u8, Vec<StringRecord>) {
 pub(super) fn infer(path: &str, format: &mut Format) -> PlanResult<Inferred> {
     let lines = first_lines(path, SAMPLE_ROWS)?;
     let (delimiter, records) = split(&lines, None);
-    format.delimiter = Some(delimiter);
     format.has_header = Some(true);
     let Some(header) = records.first() else { return Ok(Inferred::default()) };
 
+    // Otherwise the source finds the delimiter of each file, and takes a comma in case of doubt.
+    if delimiter != b',' && !has_other_delimiter(&lines, header, delimiter) {
+        format.delimiter = Some(delimiter);
+    }
     // Columns without a name can only be told apart by their position.
     if header.iter().filter(|name| name.trim().is_empty()).count() > 1 {
+        format.delimiter = Some(delimiter);
         format.has_header = Some(false);
         format.skipped_lines =
             1 + lines.iter().take_while(|line| is_above_header(line)).count() as u64;
@@ -93,6 +100,15 @@ pub(super) fn infer(path: &str, format: &mut Format) -> PlanResult<Inferred> {
         inferred.doubts.push((None, doubt));
     }
     Ok(inferred)
+}
+
+/// Returns `true` if a further file has the same header with another delimiter.
+fn has_other_delimiter(lines: &[String], header: &StringRecord, delimiter: u8) -> bool {
+    let names: Vec<&str> = header.iter().collect();
+    let others = DELIMITERS.iter().filter(|other| **other != delimiter);
+    others
+        .map(|other| names.join(&char::from(*other).to_string()))
+        .any(|line| lines.contains(&line))
 }
 
 /// A column with its sampled cells.

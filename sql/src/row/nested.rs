@@ -1,0 +1,123 @@
+//! Rows and arrays as text, such as `(1, [a, NULL, 'b, c'])`, which is their form in CSV.
+
+use super::Value;
+use super::text::{self, Style};
+use arrow::datatypes::DataType;
+
+/// The characters that end an item without quotes.
+const ENDS: [char; 3] = [',', ')', ']'];
+
+pub fn show(items: &[Value], data_type: &DataType, style: Style) -> String {
+    let shown = items
+        .iter()
+        .enumerate()
+        .filter_map(|(index, item)| Some(show_item(item, type_of_item(data_type, index)?, style)));
+    let [open, close] = brackets(data_type);
+    format!("{open}{}{close}", shown.collect::<Vec<_>>().join(", "))
+}
+
+/// Puts an item in quotes if it couldn't be read back without them. Flink's `CAST` never does.
+fn show_item(item: &Value, data_type: &DataType, style: Style) -> String {
+    let shown = text::show(item, data_type, style);
+    let is_leaf = !item.is_missing() && !data_type.is_nested();
+    let is_unclear =
+        matches!(&*shown, "" | "NULL") || shown.starts_with('\'') || shown.contains(ENDS);
+
+    if style == Style::Output && is_leaf && is_unclear {
+        format!("'{}'", shown.replace('\'', "''"))
+    } else {
+        shown
+    }
+}
+
+/// Reads a whole text.
+pub fn parse(mut text: &str, data_type: &DataType) -> Option<Value> {
+    take_items(&mut text, data_type).filter(|_| text.is_empty())
+}
+
+/// Takes a row or an array from the start of `rest`.
+fn take_items(rest: &mut &str, data_type: &DataType) -> Option<Value> {
+    let [open, close] = brackets(data_type);
+    *rest = rest.strip_prefix(open)?;
+
+    let mut items = Vec::new();
+    while !rest.starts_with(close) {
+        if !items.is_empty() {
+            *rest = rest.strip_prefix(", ").or(rest.strip_prefix(','))?;
+        }
+        items.push(take_item(rest, type_of_item(data_type, items.len())?)?);
+    }
+    *rest = &rest[1..];
+
+    let lacks_fields = matches!(data_type, DataType::Struct(fields) if items.len() < fields.len());
+    (!lacks_fields).then(|| Value::list(items))
+}
+
+fn take_item(rest: &mut &str, data_type: &DataType) -> Option<Value> {
+    if data_type.is_nested() && !rest.starts_with("NULL") {
+        return take_items(rest, data_type);
+    }
+    if rest.starts_with('\'') {
+        return text::parse(&take_quoted(rest)?, data_type).ok();
+    }
+
+    let (word, after) = rest.split_at(rest.find(ENDS)?);
+    *rest = after;
+    if word == "NULL" { Some(Value::Null) } else { text::parse(word, data_type).ok() }
+}
+
+/// Takes a text in quotes, in which each quote is doubled.
+fn take_quoted(rest: &mut &str) -> Option<String> {
+    let mut pieces = Vec::new();
+    while let Some(inside) = rest.strip_prefix('\'') {
+        let (piece, after) = inside.split_once('\'')?;
+        pieces.push(piece);
+        *rest = after;
+    }
+    Some(pieces.join("'"))
+}
+
+fn type_of_item(data_type: &DataType, index: usize) -> Option<&DataType> {
+    match data_type {
+        DataType::Struct(fields) => fields.get(index).map(|field| field.data_type()),
+        DataType::List(item) => Some(item.data_type()),
+        _ => None,
+    }
+}
+
+fn brackets(data_type: &DataType) -> [char; 2] {
+    if matches!(data_type, DataType::Struct(_)) { ['(', ')'] } else { ['[', ']'] }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::row::types;
+    use proptest::prelude::*;
+
+    fn row_type() -> DataType {
+        let texts = types::array_of(DataType::Utf8);
+        DataType::Struct(vec![types::column("s", DataType::Utf8), types::column("l", texts)].into())
+    }
+
+    proptest! {
+        #[test]
+        fn any_texts_come_back(texts in prop::collection::vec(prop::option::of("NULL|[ä ,'()\\[\\]]{0,4}"), 1..5)) {
+            let mut values = texts.into_iter().map(|text| text.map_or(Value::Null, Value::from));
+            let first = values.next().expect("there is one");
+            let row = Value::list(vec![first, Value::list(values.collect::<Vec<_>>())]);
+
+            let shown = text::show(&row, &row_type(), Style::Output);
+            prop_assert_eq!(parse(&shown, &row_type()), Some(row), "{}", shown);
+        }
+    }
+
+    #[test]
+    fn other_shapes_are_refused() {
+        for text in
+            ["", "(a)", "(a, [], b)", "(a, [b)", "(a, []) ", "('a, [])", "(a, NULLs)", "[a, []]"]
+        {
+            assert_eq!(parse(text, &row_type()), None, "{text}");
+        }
+    }
+}

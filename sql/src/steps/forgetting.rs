@@ -1,0 +1,58 @@
+//! Decides where a time to live applies. A row that a step forgets comes as a new one with its next update, so a sum or a
+//! ranking over it would have both versions.
+
+use super::flow::{Demand, position_or_push};
+use super::reader::{Counting, Reader};
+use super::{Planner, Traits};
+use crate::settings::COUNTED_ROWS;
+
+/// The reason why rows may be taken back at any later time.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Lasting {
+    /// There is none: they never change, or they are forgotten with a partner in a join.
+    #[default]
+    No,
+    /// They are the running results of a `GROUP BY` or a `ROW_NUMBER`.
+    AsResults,
+    /// They come from a table of changes.
+    AsTable,
+}
+
+impl Planner<'_> {
+    /// Returns `true` if some rows must outlast the time to live.
+    pub(super) fn outlasts(&self, rows: Lasting, counting: Counting) -> bool {
+        let is_at_risk = match counting {
+            Counting::No => false,
+            // Most programs only pass their results on, and need the time to live to bound them.
+            Counting::Perhaps => rows == Lasting::AsTable,
+            Counting::Yes => rows != Lasting::No,
+        };
+        is_at_risk && self.settings.time_to_live.is_some() && self.settings.keeps_counted_rows
+    }
+
+    /// Returns the same as [`Self::outlasts`], and warns that the state may grow.
+    pub(super) fn must_keep(&mut self, rows: Lasting, counting: Counting) -> bool {
+        let must_keep = self.outlasts(rows, counting);
+        if must_keep {
+            let warning = format!(
+                "'table.exec.state.ttl' doesn't apply to changing rows that are summed or ranked, nor to their results, because a \
+                 forgotten row would count twice; if their keys never end, use windows, or set '{COUNTED_ROWS}' = 'forget'"
+            );
+            position_or_push(&mut self.warnings, warning);
+        }
+        must_keep
+    }
+
+    /// Warns of what a time to live does to a step whose rows change.
+    pub(super) fn warn_of_forgetting(&mut self, input: &Traits, demand: &Demand) {
+        let is_copy = demand.reader.as_ref().is_none_or(Reader::has_key_of_step);
+        let warning = if demand.counting() != Counting::No {
+            "with 'table.exec.state.ttl', a group or row that is forgotten and comes again counts twice in the totals and ranks over it"
+        } else if input.lasting == Lasting::AsTable && !is_copy {
+            "with 'table.exec.state.ttl', the deletion of a forgotten row reaches only a target with the key of its table, and through no join"
+        } else {
+            return;
+        };
+        position_or_push(&mut self.warnings, warning.to_owned());
+    }
+}
