@@ -194,6 +194,19 @@ class Changes(WithTables):
         self.assertIn("if their keys never end", attempt(table + query, "--check").stderr)
         self.assertIn("counts twice in the totals", attempt(forgetting + table + query, "--check").stderr)
 
+    def test_a_time_to_live_counts_no_outer_row_twice(self) -> None:
+        tables = "SET 'table.exec.state.ttl' = '1 ms';" + self.topic("s", PAIRS, UPSERTS) + self.topic("a", PAIRS, PLAIN)
+        query = "SELECT count(*) AS n, sum(s.v) AS s, count(a.k) AS a FROM s LEFT JOIN a ON s.k = a.k"
+        self.upsert("s", (1, 100))
+        self.upsert("a", (1, 0))
+
+        with self.running(tables + query, "--format=json") as job:
+            self.wait_for_line(job, '"after":{"n":1,"s":100,"a":1}')
+            self.wait_for_sweep()
+            self.upsert("s", (1, 101))
+            self.wait_for_line(job, '"after":{"n":1,"s":101,"a":1}')
+        self.assertIn("no longer reach those pairs", attempt(tables + query.replace("LEFT ", ""), "--check").stderr)
+
     def test_a_time_to_live_warns_of_deletions_that_it_loses(self) -> None:
         tables = "SET 'table.exec.state.ttl' = '1 d';" + self.topic("s", PAIRS, UPSERTS) + self.topic("o", PAIRS, UPSERTS)
         self.assertIn("the deletion of a forgotten row", attempt(tables + "INSERT INTO o SELECT v, k FROM s", "--check").stderr)
@@ -215,6 +228,11 @@ class Changes(WithTables):
         send('{"k": null}', None)
         self.assertEqual(answer(table + "SELECT * FROM s"), counted([[1, 2]]))
 
+        send('{"id": "k"}', None)
+        self.assertIn("lacks 'k' of the PRIMARY KEY", attempt(table + "SELECT * FROM s").stderr)
+
+        table = self.topic("t", PAIRS, UPSERTS + BOUNDED).replace("TABLE t", "TABLE s")
+        self.topics["s"] = self.topics["t"]
         send(None, None)
         self.assertIn("the key is null", attempt(table + "SELECT * FROM s").stderr)
 
@@ -309,6 +327,8 @@ class Changes(WithTables):
             ("numeric(5, 2)", "DECIMAL(10, 3)", "1.5", "1.500", "1.504"),
             ("integer", "DECIMAL(5, 1)", "2", "2.0", "2.5"),
             ("char(5)", "STRING", "'ab'", "'ab'", "'abcdefg'"),
+            ("char(5)", "STRING", "'ab'", "'ab     '", "' ab'"),
+            ("numeric(5, 0)", "STRING", "2", "'2'", "'1.6'"),
             ("uuid", "STRING", f"'{code}'", f"'{code.upper()}'", "''"),
             ("integer", "BIGINT", "7", "7", "3000000000"),
             ("bytea", "BYTES", "'ab'", "CAST('ab' AS BYTES)", "CAST('YWI=' AS BYTES)"),
@@ -335,6 +355,11 @@ class Changes(WithTables):
             "early TIMESTAMP(6)": (1_000_000, "1970-01-01 00:00:01"),
             "m TIMESTAMP(3)": (1718454896123, "2024-06-15 12:34:56.123"),
             "never TIMESTAMP": (32503593600000, "2999-12-31 00:00:00"),
+            "always TIMESTAMP(6)": (253402300799000, "9999-12-31 23:59:59"),
+            "born TIMESTAMP": (169948800000000, "1975-05-22 00:00:00"),
+            "nanos TIMESTAMP(9)": (44582400000000000, "1971-06-01 00:00:00"),
+            "whole TIME(0)": (37_230_000, "10:20:30"),
+            "fine TIME(6)": (60_000_000, "00:01:00"),
             "d DATE": (19889, "2024-06-15"),
             "c TIME": (36_001_000_000, "10:00:01"),
         }
@@ -353,7 +378,22 @@ class Changes(WithTables):
         self.assertEqual(answer(table + query), counted([["1960-01-01"], ["1975-05-22"]]))
         self.assertIn("in 't' fits two units", attempt(table + query).stderr)
 
-        for unit, days in [("milliseconds", ["1960-01-01", "7355-06-19"]), ("microseconds", ["1969-12-28", "1975-05-22"])]:
+        for unit, days in [
+            ("milliseconds", ["1960-01-01", "7355-06-19"]),
+            ("microseconds", ["1969-12-28", "1975-05-22"]),
+            ("nanoseconds", ["1969-12-31", "1970-01-02"]),
+        ]:
             named = table.replace(DEBEZIUM, f"{DEBEZIUM}, 'debezium-json.timestamp-unit' = '{unit}'")
             self.assertEqual(answer(named + query), counted([day] for day in days))
             self.assertNotIn("warning", attempt(named + query).stderr)
+
+        coarse = table.replace(DEBEZIUM, f"{DEBEZIUM}, 'debezium-json.timestamp-unit' = 'microseconds'").replace("(6)", "(3)")
+        self.assertEqual(answer(coarse + query), counted([["1960-01-01"], ["1975-05-22"]]))
+
+    def test_a_database_gives_its_values_whole(self) -> None:
+        table = self.database("n numeric, j json, l bytea[]")
+        number, document = "12345678901234567890.123456789", '{"z":1, "a":1.10}'
+        sql(f"INSERT INTO {table} VALUES ({number}, '{document}', ARRAY['ab'::bytea])")
+
+        declared = f"CREATE TABLE t (n STRING, j STRING, l ARRAY<BYTES>) {postgres('jdbc', table)}"
+        self.assertEqual(answer(declared + "SELECT n, j, CAST(l[1] AS STRING) FROM t"), counted([[number, document, "ab"]]))

@@ -36,6 +36,11 @@ class ExactEdits(WithTables):
         lines = ["+U[0, 2, NULL]", "+I[1, 1, 5]"]
         run_until(self.tables + edited, lines, f"--restore={stopped}", "--allow-non-restored-state")
 
+    def test_state_that_is_left_behind_gets_a_warning(self) -> None:
+        stopped = run_until(self.tables + TOTALS, ["+U[0, 2, 30]"])
+        renamed = (self.tables + TOTALS).replace(" o ", " p ")
+        run_until(renamed, ["is dropped; later operators"], f"--restore={stopped}", "--allow-non-restored-state")
+
     def test_a_total_over_a_column_that_was_not_stored_is_null(self) -> None:
         joined = "INSERT INTO o SELECT a.k % 2, count(*), 0 FROM s a JOIN s b ON a.v = b.k GROUP BY a.k % 2"
         self.upsert("s", (6, 2))

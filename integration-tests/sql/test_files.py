@@ -50,8 +50,11 @@ class Files(unittest.TestCase):
         self.assertEqual(answer(f"SELECT max(n) FROM {rows}"), counted([[10]]))
 
         for first, second in (",;", ";,", ";\t"):
-            rows = written(a="s,n\nx,9\n".replace(",", first), b="s,n\ny,10\n".replace(",", second))
-            self.assertEqual(answer(f"SELECT max(n) FROM {rows}"), counted([[10]]))
+            rows = written(a="s,n\nx,9\n".replace(",", first), b='"n","s"\n10.5,y\n'.replace(",", second))
+            self.assertEqual(answer(f"SELECT max(n) FROM {rows}"), counted([[10.5]]))
+
+        rows = written(a="name\nann\n", b="person\nbob\n")
+        self.assertEqual(answer(f"SELECT * FROM {rows}"), counted([["ann", None], [None, "bob"]]))
 
         rows = written(a="s,t,n\nx,x,9\n", b="s,t\ny,y\n")
         self.assert_says(f"SELECT * FROM {rows}", "lacks the column 'n'")
@@ -66,6 +69,9 @@ class Files(unittest.TestCase):
         self.assertEqual(answer("SELECT * FROM " + written(a="a,,\n1,2,3\n")), counted([[1, 2, 3]]))
         self.assert_says("SELECT count(*) FROM " + written(a="1,2\n3,4\n"), "looks like a row")
 
+    def test_a_row_that_looks_like_the_header_is_a_row(self) -> None:
+        self.assertEqual(answer("SELECT * FROM " + written(a="a,b,n\nB,A,1\na,a,2\n")), counted([["B", "A", 1], ["a", "a", 2]]))
+
     def test_each_file_of_a_followed_folder_may_have_a_header(self) -> None:
         place = folder()
         followed = files(place, "csv", ", 'source.monitor-interval' = '50 ms'")
@@ -77,7 +83,11 @@ class Files(unittest.TestCase):
         run_until(script, ["+I[a1, b1]", "+I[a2, b2]"])
 
     def test_a_declared_table_finds_odd_headers(self) -> None:
-        for columns, text in [("`a,1` INT, `b|2` INT", '"a,1","b|2"\n1,2\n'), ("a INT, b INT", "B;A\n2;1\n")]:
+        for columns, text in [
+            ("`a,1` INT, `b|2` INT", '"a,1","b|2"\n1,2\n'),
+            ("a INT, b INT", "B;A\n2;1\n"),
+            ('`5" size` INT, b INT', '5" size,b\n1,2\n'),
+        ]:
             table = f"CREATE TABLE x ({columns}) {files(saved(text, 'rows.csv'), 'csv')}"
             self.assertEqual(answer(table + "SELECT * FROM x"), counted([[1, 2]]))
 

@@ -40,6 +40,11 @@ class Functions(unittest.TestCase):
     def test_a_pattern_cuts_no_number(self) -> None:
         self.assertEqual(answer("SELECT TO_DATE('05/01/20245', 'dd/MM/yyyy')"), counted([[None]]))
 
+    def test_a_literal_time_keeps_its_fraction(self) -> None:
+        query = """SELECT CAST('2024-01-01T10:00:00,5' AS TIMESTAMP),
+            TIMESTAMP '2024-01-01 10:00:00.123' = '2024-01-01 10:00:00.123456'"""
+        self.assertEqual(answer(query), counted([["2024-01-01 10:00:00.500", False]]))
+
 
 if __name__ == "__main__":
     ANSWERS.write_text(json.dumps(evaluate(Flink().run), indent=1) + "\n")

@@ -86,7 +86,7 @@ impl Resumption {
                 "the checkpoint holds output for the earlier sink; keep that sink, or stop the earlier program, which commits \
                  the output, and resume with another uid for the sink and --allow-non-restored-state"
             } else if parameters.is_auxiliary() {
-                "change that back, or drop its state with --allow-non-restored-state"
+                "change that back, start a new job, or drop its state with --allow-non-restored-state, which corrects no earlier result"
             } else {
                 "change that back, or drop its state: give it another uid, and add --allow-non-restored-state"
             };

@@ -40,7 +40,7 @@ fn digits_of_timestamp(arguments: &[Typed]) -> u64 {
     match (arguments[0].value(), arguments.get(1).and_then(Typed::value)) {
         (_, Some(digits)) => digits.int() as u64,
         (Some(Value::Text(text)), None) => {
-            let fraction = text.split_once('.').map_or("", |(_, fraction)| fraction);
+            let fraction = text.split_once(['.', ',']).map_or("", |(_, fraction)| fraction);
             fraction.bytes().take_while(u8::is_ascii_digit).count() as u64
         }
         _ => 6,

@@ -3,7 +3,7 @@
 use super::typed::Typed;
 use crate::problem::{PlanResult, Problem, refuse};
 use crate::row::decimal::{self, Digits, MIN_SCALE};
-use crate::row::{Float, Value, ValueResult, types};
+use crate::row::{Float, Value, ValueResult, time, types};
 use arrow::datatypes::{DataType, Schema, i256};
 use datafusion_common::ScalarValue;
 use datafusion_expr::Operator::{self, *};
@@ -76,7 +76,10 @@ pub fn common_type(values: &[Typed]) -> PlanResult<DataType> {
 
     values.iter().try_fold(DataType::Null, |so_far, value| {
         let next = match value.constant {
-            Some(ScalarValue::Utf8(_)) if has_timestamp => types::TIMESTAMP,
+            Some(ScalarValue::Utf8(ref text)) if has_timestamp => {
+                let micros = text.as_deref().and_then(time::parse_leniently).unwrap_or(0);
+                if micros % 1000 == 0 { types::TIMESTAMP } else { types::FINE_TIMESTAMP }
+            }
             Some(ScalarValue::Utf8(_)) if has_time => DataType::Null,
             _ if has_decimal => type_beside_decimal(value),
             _ => value.data_type.clone(),
@@ -245,11 +248,14 @@ pub fn is(value: Typed, truth: bool) -> PlanResult<Typed> {
 pub fn is_in(values: Vec<Typed>, inputs: &Schema) -> PlanResult<Typed> {
     let values = comparable(with_numbers(values)?)?;
     let list = values[1..].iter().map(|item| item.physical.clone()).collect();
-    Typed::node(
-        physical::in_list(values[0].physical.clone(), list, &false, inputs)?,
-        &values,
-        DataType::Boolean,
-    )
+    let search = physical::in_list(values[0].physical.clone(), list, &false, inputs)?;
+    let is_found = Typed::node(search, &values, DataType::Boolean)?;
+    if !values[0].data_type.is_floating() {
+        return Ok(is_found);
+    }
+
+    // Arrow would find a NaN, which equals nothing.
+    binary(is_found, And, compare(vec![values[0].clone(); 2], Eq)?)
 }
 
 /// Returns the result of the first condition that holds. There is one more result, for `ELSE`.

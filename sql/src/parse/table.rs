@@ -118,10 +118,9 @@ fn column_source(parser: &mut Parser<'_>, name: &str) -> PlanResult<ColumnSource
         return Ok(ColumnSource::Computed(Box::new(parser.parse_expr()?)));
     }
 
-    let types::DeclaredType { data_type, length, .. } = types::parse(parser)?;
+    let types::DeclaredType { data_type, digits, .. } = types::parse(parser)?;
     let is_nullable = take(parser, "NULL") || !take(parser, "NOT NULL");
     if !take(parser, "METADATA") {
-        let digits = length.filter(|_| data_type.is_temporal());
         return Ok(ColumnSource::Stored { data_type, is_nullable, digits });
     }
 

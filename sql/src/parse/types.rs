@@ -32,6 +32,8 @@ pub struct DeclaredType {
     pub data_type: DataType,
     /// The characters of a text, or the digits of a time's fraction. Only `CAST` applies it.
     pub length: Option<u64>,
+    /// The digits of a time's fraction, if the script names them.
+    pub digits: Option<u64>,
     pub is_padded: bool,
 }
 
@@ -63,6 +65,7 @@ impl TypeParser<'_, '_> {
             "ARRAY" | "ROW" => self.nested(&name, depth).map(|data_type| DeclaredType {
                 data_type,
                 length: None,
+                digits: None,
                 is_padded: false,
             }),
             _ => self.simple(&name),
@@ -104,6 +107,7 @@ impl TypeParser<'_, '_> {
             _ => None,
         };
         Ok(DeclaredType {
+            digits: numbers.first().copied().filter(|_| data_type.is_temporal()),
             data_type,
             length: numbers.first().copied().or(default_length),
             is_padded: name == "CHAR",

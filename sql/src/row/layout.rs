@@ -84,6 +84,7 @@ impl Layout {
         rules: &Rules,
     ) -> &'static Layout {
         let names = fields.iter().map(|(field, _)| &*field.name().clone().leak());
+        let of_parts = &Rules { time_digits: Vec::new(), ..rules.clone() };
         let columns = fields.iter().map(|(field, index)| Column {
             name: field.name().clone(),
             index: *index,
@@ -95,8 +96,8 @@ impl Layout {
                 .map(|(_, digits)| *digits),
             warning: Once::new(),
             parts: match field.data_type() {
-                DataType::Struct(fields) => Some(Layout::whole(fields, rules)),
-                DataType::List(item) => Some(Layout::whole(std::slice::from_ref(item), rules)),
+                DataType::Struct(fields) => Some(Layout::whole(fields, of_parts)),
+                DataType::List(item) => Some(Layout::whole(std::slice::from_ref(item), of_parts)),
                 _ => None,
             },
         });

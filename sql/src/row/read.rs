@@ -1,6 +1,7 @@
 //! Reads a row from any format, with the columns of the [`Layout`] that is in force.
 
 mod cell;
+mod debezium_times;
 
 use super::layout::{Column, KeyRow, Layout, Notation, Rules, TableRow, Typing};
 use super::{Row, text};

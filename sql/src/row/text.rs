@@ -103,7 +103,7 @@ pub fn parse(text: &str, data_type: &DataType) -> ValueResult {
         DataType::Time32(_) => {
             time::parse_time_of_day(word).map(|micros| time::value_at(micros, data_type))
         }
-        DataType::Binary => BASE64_STANDARD.decode(word).ok().map(|bytes| bytes[..].into()),
+        DataType::Binary => parse_bytes(word).map(|bytes| bytes[..].into()),
         DataType::Decimal128(_, scale) => {
             decimal::fit(decimal::parse(word, (*scale).into()), data_type).ok()
         }
@@ -127,6 +127,13 @@ pub fn invalid(text: &str, data_type: &DataType) -> String {
 pub fn is_code(text: &str) -> bool {
     let digits = text.strip_prefix('-').unwrap_or(text);
     matches!(digits.as_bytes(), [b'0', b'0'..=b'9', ..] | [b'+', ..])
+}
+
+/// Reads Base64, or the hexadecimal form that PostgreSQL gives the items of an array.
+fn parse_bytes(word: &str) -> Option<Vec<u8>> {
+    let Some(digits) = word.strip_prefix("\\x") else { return BASE64_STANDARD.decode(word).ok() };
+    let pairs = (0..digits.len()).step_by(2).map(|at| digits.get(at..at + 2));
+    pairs.map(|pair| u8::from_str_radix(pair?, 16).ok()).collect()
 }
 
 fn parse_bool(word: &str) -> Option<bool> {

@@ -103,7 +103,8 @@ impl Planner<'_> {
                 Memory::Recent => vec![Effect::Notice(what)],
                 Memory::Everything => {
                     let way_out = format!(
-                        "declare '{table}' a second time, under another name, to read it from its start"
+                        "declare '{table}' a second time, under another name, to read it from its start; if a step that has state reads \
+                         the new one, {NEW_JOB}"
                     );
                     vec![Effect::Loss { what, way_out }]
                 }
@@ -152,8 +153,10 @@ impl Planner<'_> {
         Ok(parameters.and(self.review(demand, move |saved| {
             let changed = saved.get(&name).filter(|saved| **saved != condition);
             let notice = changed.map(|saved| {
+                let [saved, condition] = [saved, &condition]
+                    .map(|text| if text == "()" { "no condition" } else { text });
                 Effect::Notice(format!(
-                    "keeps the rows that met {saved}, and applies {condition} to new ones"
+                    "has stored its rows under {saved}, and applies {condition} to new ones"
                 ))
             });
             notice.into_iter().collect()
@@ -349,6 +352,6 @@ fn of_dropped(aggregate: &str, has_windows: bool) -> Effect {
 
     Effect::Loss {
         what: format!("drops the running totals of {aggregate}, which no rollback brings back"),
-        way_out: format!("keep {aggregate} in the query"),
+        way_out: format!("keep {aggregate} in the query, also in what its views compute"),
     }
 }

@@ -101,7 +101,7 @@ impl Planner<'_> {
             Step::Windows(step) => self.compile_windows(step, &demand)?,
             Step::Aggregate(step) => self.compile_aggregate(step, &demand)?,
             Step::Top(step) => self.compile_top(step, &demand)?,
-            Step::Join(step) => self.compile_join(step, &demand)?,
+            Step::Join(step) => self.compile_join(step, traits.lasting, &demand)?,
         };
 
         let mut calc = self.calc(&layout, &filters, &outputs, keys.len(), time)?;

@@ -43,13 +43,36 @@ impl Planner<'_> {
         must_keep
     }
 
+    /// Returns for each side of a join whether its rows must outlast the time to live.
+    pub(super) fn kept_sides(
+        &mut self,
+        results: Lasting,
+        sides: [Lasting; 2],
+        demand: &Demand,
+    ) -> [bool; 2] {
+        // An outer row whose partner is forgotten would come again without one, beside its old pair.
+        let counting = demand.counting();
+        if counting == Counting::Yes && self.must_keep(results, counting) {
+            return [true; 2];
+        }
+
+        let kept = sides.map(|rows| self.must_keep(rows, counting));
+        if kept[0] != kept[1] {
+            let warning = "with 'table.exec.state.ttl', a join forgets its rows that never change; later changes of their \
+                           partners no longer reach those pairs, nor the totals over them";
+            position_or_push(&mut self.warnings, warning.to_owned());
+        }
+        kept
+    }
+
     /// Warns of what a time to live does to a step whose rows change.
     pub(super) fn warn_of_forgetting(&mut self, input: &Traits, demand: &Demand) {
         let is_copy = demand.reader.as_ref().is_none_or(Reader::has_key_of_step);
         let warning = if demand.counting() != Counting::No {
-            "with 'table.exec.state.ttl', a group or row that is forgotten and comes again counts twice in the totals and ranks over it"
+            "with 'table.exec.state.ttl', a group or row that is forgotten and comes again counts twice in the totals and ranks over it, and its deletion is lost"
         } else if input.lasting == Lasting::AsTable && !is_copy {
-            "with 'table.exec.state.ttl', the deletion of a forgotten row reaches only a target with the key of its table, and through no join"
+            "with 'table.exec.state.ttl', the deletion of a forgotten row reaches only a target with the key of its table, and a join \
+             neither updates nor deletes the pairs of a forgotten row"
         } else {
             return;
         };

@@ -5,7 +5,7 @@ use super::columns::{
 };
 use super::edits::{Memory, of_kind};
 use super::flow::{Compiled, Demand, Time, Wanted, check_repeatable};
-use super::{Planner, Relation, Step, Traits};
+use super::{Lasting, Planner, Relation, Step, Traits};
 use crate::functions::markers::AS_OF;
 use crate::operators::as_of::AsOf;
 use crate::operators::join::{Bounds, Join};
@@ -301,7 +301,12 @@ impl Planner<'_> {
         })
     }
 
-    pub(super) fn compile_join(&mut self, step: JoinStep, demand: &Demand) -> PlanResult<Compiled> {
+    pub(super) fn compile_join(
+        &mut self,
+        step: JoinStep,
+        lasting: Lasting,
+        demand: &Demand,
+    ) -> PlanResult<Compiled> {
         let required = ids_in(&step.conditions);
         let needed: BTreeSet<Id> = &demand.needed | &required;
         let columns = step.sides.each_ref().map(|side| among(&side.columns, &needed));
@@ -336,7 +341,7 @@ impl Planner<'_> {
 
         let node = match step.method {
             Method::Symmetric(bounds) => {
-                let never_expires = [left.never_expires, right.never_expires];
+                let never_expires = self.kept_sides(lasting, [left.lasting, right.lasting], demand);
                 let join = Join { pairing, slots, bounds, never_expires };
                 Node::Join(flows, Stateful::new(join, step.timing, parameters))
             }
@@ -368,9 +373,8 @@ impl Planner<'_> {
             .and(self.input_parameters(demand, &name, &input, &mut wanted)?)
             .and(self.precision_parameters(demand, &name, &compared, &mut wanted)?);
 
-        let never_expires =
-            input.traits.changes && self.must_keep(input.traits.lasting, demand.counting());
-        Ok(CompiledInput { flow: self.flow(input, wanted)?, slots, parameters, never_expires })
+        let lasting = input.traits.lasting;
+        Ok(CompiledInput { flow: self.flow(input, wanted)?, slots, parameters, lasting })
     }
 }
 
@@ -379,7 +383,7 @@ struct CompiledInput {
     flow: Flow,
     slots: Slots,
     parameters: StateParameters,
-    never_expires: bool,
+    lasting: Lasting,
 }
 
 /// A condition that compares two event times: `left + distance operator right`.

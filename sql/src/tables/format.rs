@@ -112,6 +112,7 @@ impl Format {
             option.choice(&[
                 ("milliseconds", TimeUnit::Millisecond),
                 ("microseconds", TimeUnit::Microsecond),
+                ("nanoseconds", TimeUnit::Nanosecond),
             ])
         })?;
 

@@ -357,7 +357,8 @@ impl Messages {
     fn deletion(&self, key: Row, record: &ConsumerRecord<'_>) -> Decoded<RowChange> {
         let found = || String::from_utf8_lossy(record.key().unwrap_or_default());
         let is_lacking = |(index, name): &&(usize, String)| {
-            key[*index].is_null() && !found().contains(&format!("\"{name}\""))
+            let is_field = |after: &str| after.trim_start().starts_with(':');
+            key[*index].is_null() && !found().split(&format!("\"{name}\"")).skip(1).any(is_field)
         };
         let Some((_, lacking)) = self.key_columns.iter().find(is_lacking) else {
             return Decoded::Record(RowChange::delete(key));

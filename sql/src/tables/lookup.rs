@@ -125,13 +125,23 @@ impl LookupTable {
     }
 }
 
-/// Returns `true` if a row that the database has found has the key that was asked for. The database decides which texts are
-/// equal, such as those of a `char(5)` or a `uuid`. But it rounds other values to the type of its column, and cuts spaces.
+/// Returns `true` if a row that the database has found has the key that was asked for. The database rounds a key to the type of
+/// its column, so it may find others.
 fn is_match(asked: &Value, found: &[Value]) -> bool {
     asked.key_columns(found.len()).iter().zip(found).all(|(asked, found)| match asked {
-        Value::Text(text) => asked == found || !text.starts_with(found.text()),
+        Value::Text(text) => asked == found || is_other_spelling(text, found.text()),
         _ => asked == found,
     })
+}
+
+/// Returns `true` if texts differ only as those of a `uuid`, a `citext` or a `char(5)` may.
+fn is_other_spelling(asked: &str, found: &str) -> bool {
+    let letters = |text: &str| {
+        text.to_lowercase().replace(|character: char| !character.is_alphanumeric(), "")
+    };
+    // A `varchar` cuts the spaces that it has no room for, although they count.
+    let is_cut = asked.starts_with(found) && !found.ends_with(' ');
+    letters(asked) == letters(found) && !is_cut
 }
 
 /// Returns a value in the form that the database reads from JSON.

@@ -96,6 +96,8 @@ impl Postgres {
                 (name, DataType::Binary) => {
                     format!("replace(encode({name}, 'base64'), chr(10), '') AS {name}")
                 }
+                // Inside the row's JSON, a number or an object would lose digits when it is parsed.
+                (name, DataType::Utf8) => format!("to_json({name}) #>> '{{}}' AS {name}"),
                 (name, _) => name,
             });
         let values = values.collect::<Vec<_>>().join(", ");

@@ -214,6 +214,12 @@ impl Checkpointing {
             )));
         }
 
+        if !non_restored.is_empty() {
+            let dropped = non_restored.join(", ");
+            tracing::warn!(
+                "the state of {dropped} is dropped; later operators and targets keep what they got from there"
+            );
+        }
         for notice in job.find_notices(&restored.job) {
             tracing::warn!("{notice}");
         }

@@ -1,25 +1,20 @@
 //! Reads one value of a record, whichever form its format gives it.
 
-use super::Fields;
+use super::{Fields, debezium_times};
 use crate::row::cast::cast;
 use crate::row::layout::{Column, Notation, Rules, Typing, is_null_word};
 use crate::row::time::{self, DAY_MICROS};
 use crate::row::{Value, ValueResult, text, types};
-use arrow::datatypes::{DataType, TimeUnit};
+use arrow::datatypes::DataType;
 use serde::Deserialize;
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 use std::fmt;
-use std::ops::Range;
 use tidegate_connectors::late_type::STRUCT_NAME;
 
 const INFERENCE_ADVICE: &str =
     "; the type comes from the first 5,000 rows, so declare the columns with CREATE TABLE";
-
-/// The milliseconds from 1653 to 2286, without the years around 1970. As microseconds, they would be within four months of
-/// 1970-01-01. That day itself is left to the microseconds, because databases use it for "no time".
-const LIKELY_MILLIS: Range<u64> = DAY_MICROS as u64..10_000_000_000_000;
 
 /// Reads the value of one column.
 #[derive(Clone, Copy)]
@@ -47,8 +42,13 @@ impl Cell<'_> {
         let micros = match data_type {
             DataType::Int64 => return Ok(Value::Int(number)),
             time if time.is_temporal() && self.is_inferred() => None,
-            DataType::Timestamp(..) => Some(self.micros_of(number)),
-            DataType::Time32(_) if self.rules.is_from_debezium => self.micros_of_day(number),
+            DataType::Timestamp(..) if self.rules.is_from_debezium => {
+                Some(debezium_times::timestamp(number, self.column, self.rules.debezium_unit))
+            }
+            DataType::Timestamp(..) => Some(number.saturating_mul(1000)),
+            DataType::Time32(_) if self.rules.is_from_debezium => {
+                debezium_times::time_of_day(number, self.column)
+            }
             DataType::Date32 => Some(number.saturating_mul(DAY_MICROS)),
             other => return cast(&Value::Int(number), &DataType::Int64, other),
         };
@@ -57,48 +57,6 @@ impl Cell<'_> {
             Some(Ok(micros)) => Ok(time::value_at(micros, data_type)),
             _ => Err(text::invalid(&number.to_string(), data_type)),
         }
-    }
-
-    /// Converts a timestamp without a unit. It has milliseconds, except that Debezium takes the unit of the database's column.
-    fn micros_of(self, number: i64) -> i64 {
-        let as_millis = number.saturating_mul(1000);
-        if !self.rules.is_from_debezium {
-            return as_millis;
-        }
-
-        let as_finer = time::checked(number).unwrap_or(number.div_euclid(1000));
-        let named_unit =
-            self.rules.debezium_unit.filter(|_| self.column.data_type == types::FINE_TIMESTAMP);
-        let is_millis = match named_unit {
-            Some(unit) => unit == TimeUnit::Millisecond,
-            None if time::checked(as_millis).is_err() => false,
-            None if number != 0 && self.column.digits.is_some_and(|digits| digits > 3) => {
-                self.guess_millis(number)
-            }
-            None => true,
-        };
-        if is_millis { as_millis } else { as_finer }
-    }
-
-    /// Decides about a number that is a time in both units. Scripts for version 0.1.1 may declare six digits for milliseconds.
-    #[cold]
-    fn guess_millis(self, number: i64) -> bool {
-        let is_millis = LIKELY_MILLIS.contains(&number.unsigned_abs());
-        self.column.warning.call_once(|| {
-            let unit = if is_millis { "milliseconds" } else { "microseconds" };
-            tracing::warn!(
-                "the time {number} in '{}' fits two units, and is taken for {unit}; name the unit with 'debezium-json.timestamp-unit'",
-                text::printable(&self.column.name)
-            );
-        });
-        is_millis
-    }
-
-    /// Converts Debezium's time of day, which has milliseconds only for one to three digits.
-    fn micros_of_day(self, number: i64) -> Option<i64> {
-        let is_millis = matches!(self.column.digits, Some(1..=3)) && number < DAY_MICROS / 1000;
-        let micros = if is_millis { number.saturating_mul(1000) } else { number };
-        (0..DAY_MICROS).contains(&micros).then_some(micros)
     }
 
     /// Returns `true` if the type that the first rows have suggested would lose a part of this text.

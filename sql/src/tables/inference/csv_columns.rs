@@ -9,6 +9,7 @@ use crate::tables::format::Format;
 use arrow::datatypes::DataType;
 use csv::StringRecord;
 use tidegate::prelude::*;
+use tidegate_connectors::files::{self, format::Bad};
 
 /// The later of two that are equally frequent in a header wins.
 const DELIMITERS: &[u8] = b"|\t;,";
@@ -16,8 +17,8 @@ const DELIMITERS: &[u8] = b"|\t;,";
 /// Refuses a declared table whose first file has a header that lacks a few of its columns, which is most likely a typo.
 pub fn check_header(path: &str, format: &Format, table: &Table) -> PlanResult {
     // The source reports a missing file.
-    let lines = if is_pipe(path) { Vec::new() } else { first_lines(path, 2).unwrap_or_default() };
-    let (_, records) = split(&lines, format.delimiter);
+    let files = if is_pipe(path) { Vec::new() } else { first_lines(path, 2).unwrap_or_default() };
+    let (_, records) = split(&files.concat(), format.delimiter);
     let Some(header) = records.first() else { return Ok(()) };
 
     let is_missing =
@@ -37,8 +38,38 @@ pub fn check_header(path: &str, format: &Format, table: &Table) -> PlanResult {
     Ok(())
 }
 
-fn first_lines(path: &str, count: usize) -> PlanResult<Vec<String>> {
-    first_records(path, FileSource::lines(path).on_error(OnError::Skip), count)
+/// Reads lines, and puts a newline before the first one of each file.
+#[derive(Clone, Default)]
+struct MarkedLines {
+    is_first: bool,
+}
+
+impl files::Format for MarkedLines {
+    type Item = String;
+
+    fn splittable(&self) -> bool {
+        false
+    }
+
+    fn begin(&mut self, _: &[u8]) -> Result<(), Bad> {
+        self.is_first = true;
+        Ok(())
+    }
+
+    fn decode(&mut self, line: &[u8]) -> Result<Option<String>, Bad> {
+        let mark = if std::mem::take(&mut self.is_first) { "\n" } else { "" };
+        Ok(Some(format!("{mark}{}", String::from_utf8_lossy(line))))
+    }
+}
+
+/// Returns the first `count` lines at a path, file by file.
+fn first_lines(path: &str, count: usize) -> PlanResult<Vec<Vec<String>>> {
+    let source = FileSource::with_format(MarkedLines::default(), path).on_error(OnError::Skip);
+    let lines = first_records(path, source, count)?;
+
+    let files = lines.chunk_by(|_, next| !next.starts_with('\n'));
+    let unmarked = |line: &String| line.trim_start_matches('\n').to_owned();
+    Ok(files.map(|lines| lines.iter().map(unmarked).collect()).collect())
 }
 
 fn is_above_header(line: &str) -> bool {
@@ -67,25 +98,32 @@ fn split(lines: &[String], delimiter: Option<u8>) -> (u8, Vec<StringRecord>) {
 
 pub(super) fn infer(path: &str, format: &mut Format) -> PlanResult<Inferred> {
     let lines = first_lines(path, SAMPLE_ROWS)?;
-    let (delimiter, records) = split(&lines, None);
+    let mut files: Vec<_> = lines.iter().map(|lines| split(lines, None)).collect();
+    files.retain(|(_, records)| !records.is_empty());
     format.has_header = Some(true);
-    let Some(header) = records.first() else { return Ok(Inferred::default()) };
+    let Some((delimiter, records)) = files.first() else { return Ok(Inferred::default()) };
+    let header = &records[0];
 
     // Otherwise the source finds the delimiter of each file, and takes a comma in case of doubt.
-    if delimiter != b',' && !has_other_delimiter(&lines, header, delimiter) {
-        format.delimiter = Some(delimiter);
+    if *delimiter != b',' && files.iter().all(|(other, _)| other == delimiter) {
+        format.delimiter = Some(*delimiter);
     }
     // Columns without a name can only be told apart by their position.
     if header.iter().filter(|name| name.trim().is_empty()).count() > 1 {
-        format.delimiter = Some(delimiter);
+        format.delimiter = Some(*delimiter);
         format.has_header = Some(false);
         format.skipped_lines =
-            1 + lines.iter().take_while(|line| is_above_header(line)).count() as u64;
+            1 + lines[0].iter().take_while(|line| is_above_header(line)).count() as u64;
     }
 
+    let mut columns = Vec::new();
+    for (_, records) in &files {
+        gather(path, records, &mut columns)?;
+    }
     let mut inferred = Inferred::default();
-    for column in gather(path, &records)? {
-        inferred.add(path, &column.name, &of_cells(&column.cells), &column.cells, lines.len());
+    let sampled = lines.iter().map(Vec::len).sum();
+    for column in columns {
+        inferred.add(path, &column.name, &of_cells(&column.cells), &column.cells, sampled);
     }
 
     let is_value = |(name, column): (&str, &arrow::datatypes::Field)| {
@@ -102,53 +140,23 @@ pub(super) fn infer(path: &str, format: &mut Format) -> PlanResult<Inferred> {
     Ok(inferred)
 }
 
-/// Returns `true` if a further file has the same header with another delimiter.
-fn has_other_delimiter(lines: &[String], header: &StringRecord, delimiter: u8) -> bool {
-    let names: Vec<&str> = header.iter().collect();
-    let others = DELIMITERS.iter().filter(|other| **other != delimiter);
-    others
-        .map(|other| names.join(&char::from(*other).to_string()))
-        .any(|line| lines.contains(&line))
-}
-
 /// A column with its sampled cells.
 struct Sampled<'a> {
     name: String,
     cells: Vec<&'a str>,
 }
 
-impl Sampled<'_> {
-    fn is_named(&self, cell: &str) -> bool {
-        self.name.eq_ignore_ascii_case(cell.trim())
+/// Sorts the cells of one file into their columns.
+fn gather<'a>(
+    path: &str,
+    records: &'a [StringRecord],
+    columns: &mut Vec<Sampled<'a>>,
+) -> PlanResult {
+    let places = places_of(path, &records[0], columns)?;
+    for record in records[1..].iter().filter(|record| record.len() == places.len()) {
+        places.iter().zip(record).for_each(|(place, cell)| columns[*place].cells.push(cell));
     }
-}
-
-/// Sorts the cells into their columns. The records may come from several files, each with a header of its own.
-fn gather<'a>(path: &str, records: &'a [StringRecord]) -> PlanResult<Vec<Sampled<'a>>> {
-    let mut columns: Vec<Sampled<'a>> = Vec::new();
-    let mut places = Vec::new();
-
-    for record in records {
-        if columns.is_empty() || is_further_header(record, &columns) {
-            places = places_of(path, record, &mut columns)?;
-        } else if record.len() == places.len() {
-            places.iter().zip(record).for_each(|(place, cell)| columns[*place].cells.push(cell));
-        }
-    }
-    Ok(columns)
-}
-
-/// Returns `true` if most cells of a record are the names of different columns.
-fn is_further_header(record: &StringRecord, columns: &[Sampled<'_>]) -> bool {
-    let is_named = |column: &&Sampled<'_>| {
-        of_cell(&column.name) == DataType::Utf8
-            && !column.name.is_empty()
-            && record.iter().any(|cell| column.is_named(cell))
-    };
-    // Most records end the search with their first cells.
-    let starts_with_name =
-        record.iter().take(2).any(|cell| columns.iter().any(|column| column.is_named(cell)));
-    starts_with_name && 2 * columns.iter().filter(is_named).count() > record.len()
+    Ok(())
 }
 
 /// Returns the column of each name in a header, and adds those that are new.
@@ -170,7 +178,7 @@ fn places_of(
 
         let known = columns.iter().position(|column| column.name == name);
         // A later file may spell a name with other capitals, unless its header has both spellings.
-        let alike = || columns.iter().position(|column| column.is_named(&name));
+        let alike = || columns.iter().position(|column| column.name.eq_ignore_ascii_case(&name));
         let known = known.or_else(|| alike().filter(|place| !places.contains(place)));
         places.push(known.unwrap_or(columns.len()));
         if known.is_none() {

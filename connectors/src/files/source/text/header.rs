@@ -42,10 +42,14 @@ pub(crate) fn is_header(line: &[u8], options: ReadOptions) -> bool {
 
 /// Returns `true` if the fields of a line name most of the columns, or nothing else.
 fn names_columns(line: &str, delimiter: char, columns: &[&str]) -> bool {
+    // A quote in the middle of a field, as in `5" size`, is an ordinary character.
+    let mut opens_with_quote = None;
     let mut is_quoted = false;
     let fields = line.split(|character| {
-        is_quoted ^= character == '"';
-        character == delimiter && !is_quoted
+        is_quoted ^= *opens_with_quote.get_or_insert(character == '"') && character == '"';
+        let ends_field = character == delimiter && !is_quoted;
+        opens_with_quote.take_if(|_| ends_field);
+        ends_field
     });
     let names: Vec<&str> = fields.map(|field| field.trim().trim_matches('"').trim()).collect();
 
