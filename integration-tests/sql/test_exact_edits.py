@@ -36,6 +36,24 @@ class ExactEdits(WithTables):
         lines = ["+U[0, 2, NULL]", "+I[1, 1, 5]"]
         run_until(self.tables + edited, lines, f"--restore={stopped}", "--allow-non-restored-state")
 
+    def test_a_copy_of_a_stored_value_has_its_past(self) -> None:
+        rows = "SELECT k, v AS x, 0 AS y FROM s"
+        ranked = f"INSERT INTO o SELECT k, n, y FROM (SELECT *, ROW_NUMBER() OVER (ORDER BY x DESC) AS n FROM ({rows}) r) t WHERE n <= 2"
+        summed = f"INSERT INTO o SELECT 0, sum(x), sum(y) FROM ({rows}) r"
+        stopped = [run_until(self.tables + ranked, ["[2, 2, 0]", "[4, 1, 0]"]), run_until(self.tables + summed, ["[0, 30, 0]"])]
+
+        self.upsert("s", (6, 15))
+        run_until(self.tables + ranked.replace("0 AS y", "v AS y"), ["+U[6, 2, 15]"], f"--restore={stopped[0]}")
+        allowed = [f"--restore={stopped[1]}", "--allow-non-restored-state"]
+        run_until(self.tables + summed.replace("0 AS y", "v AS y"), ["+U[0, 45, 45]"], *allowed)
+
+    def test_another_value_with_the_same_name_is_refused(self) -> None:
+        sizes = "SELECT c, count(*) AS n FROM (SELECT count(*) AS c FROM s GROUP BY k % 2) g GROUP BY c"
+        summed = f"INSERT INTO o SELECT 0, 0, sum(c) FROM ({sizes}) h"
+        stopped = run_until(self.tables + summed, ["[0, 0, 2]"])
+        refusal = self.refusal(summed.replace("sum(c)", "sum(n)"), stopped)
+        self.assertIn("its source of count(*) was level 2 and is level 3 now", refusal)
+
     def test_state_that_is_left_behind_gets_a_warning(self) -> None:
         stopped = run_until(self.tables + TOTALS, ["+U[0, 2, 30]"])
         renamed = (self.tables + TOTALS).replace(" o ", " p ")

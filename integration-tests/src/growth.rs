@@ -29,7 +29,7 @@ pub struct Usage {
     pub threads: u64,
     /// The processor time so far.
     pub cpu: Duration,
-    /// The bytes that it has written so far, also to sockets.
+    /// The bytes that it has written so far, which include the frames between workers. Linux doesn't count those of `send`.
     pub written_bytes: u64,
 }
 

@@ -67,6 +67,8 @@ struct Traits {
     has_halves: bool,
     lasting: Lasting,
     is_bounded: bool,
+    /// The most steps that group or rank on a way from a table to here. Checkpoints contain this number.
+    level: usize,
     /// Describes the tables below it. Checkpoints contain this text.
     tables: String,
     /// The names of those tables.
@@ -79,7 +81,7 @@ impl Traits {
     /// Returns the traits of a `GROUP BY` or a `ROW_NUMBER` that has this input.
     fn of_results(&self, changes: bool) -> Self {
         let lasting = if changes { self.lasting.max(Lasting::AsResults) } else { Lasting::No };
-        Traits { lasting, ..self.with_changes(changes) }
+        Traits { lasting, level: self.level + 1, ..self.with_changes(changes) }
     }
 
     /// Returns the traits of a step that has this input.
@@ -95,6 +97,7 @@ impl Traits {
             has_halves: changes,
             lasting: self.lasting.max(other.lasting),
             is_bounded: self.is_bounded && other.is_bounded,
+            level: self.level.max(other.level),
             tables: format!("{} and {}", self.tables, other.tables),
             sources: [&self.sources[..], &other.sources].concat(),
             key: None,

@@ -14,12 +14,20 @@ pub struct Slots {
     /// The column in each slot. One that was removed loses its name, so that its stale values never come back.
     saved: Vec<Option<String>>,
     of_column: Vec<usize>,
+    /// For each column, the first one that has the same value.
+    originals: Vec<usize>,
 }
 
 impl Slots {
     pub fn new(names: Vec<String>) -> Self {
         let saved = names.iter().cloned().map(Some).collect();
-        Slots { of_column: (0..names.len()).collect(), names, saved }
+        let of_column: Vec<usize> = (0..names.len()).collect();
+        Slots { originals: of_column.clone(), of_column, names, saved }
+    }
+
+    /// Names for each column the first one with the same value. A copy that an edit adds then has the past of its original.
+    pub fn with_originals(self, originals: Vec<usize>) -> Self {
+        Slots { originals, ..self }
     }
 
     pub fn state(&mut self, name: &str, state: &mut StateVisitor<'_>) -> Result {
@@ -34,18 +42,21 @@ impl Slots {
         let mut unclaimed = self.saved.clone();
         self.saved.fill(None);
 
-        for (name, slot) in self.names.iter().zip(&mut self.of_column) {
-            match unclaimed.iter().position(|saved| saved.as_ref() == Some(name)) {
+        for (column, name) in self.names.iter().enumerate() {
+            let original = self.originals[column];
+            let slot = match unclaimed.iter().position(|saved| saved.as_ref() == Some(name)) {
                 Some(found) => {
                     unclaimed[found] = None;
-                    *slot = found;
+                    found
                 }
+                None if original != column => self.of_column[original],
                 None => {
-                    *slot = self.saved.len();
                     self.saved.push(None);
+                    self.saved.len() - 1
                 }
-            }
-            self.saved[*slot] = Some(name.clone());
+            };
+            self.of_column[column] = slot;
+            self.saved[slot] = Some(name.clone());
         }
     }
 

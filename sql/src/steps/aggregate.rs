@@ -5,7 +5,7 @@ use super::edits::{Memory, of_kind};
 use super::flow::{Compiled, Demand, Time, Wanted, position_or_push};
 use super::reader::Counting;
 use super::window::WindowsStep;
-use super::{Lasting, Planner, Relation, Step, columns::Role};
+use super::{Lasting, Planner, Relation, Step, Traits, columns::Role};
 use crate::functions::aggregates::Aggregate;
 use crate::functions::markers::{END_OF_KEYS, WINDOW_BOUNDS};
 use crate::operators::accumulator::Call;
@@ -92,7 +92,7 @@ impl Planner<'_> {
             let Expr::AggregateFunction(call) = value else {
                 unreachable!("the planner lists only calls")
             };
-            calls.push(self.call(&call, input.traits.changes)?);
+            calls.push(self.call(&call, &input.traits)?);
         }
 
         // The planner lets a query select columns that follow from its keys. Flink doesn't, and neither do we.
@@ -103,7 +103,8 @@ impl Planner<'_> {
         Ok(relation)
     }
 
-    fn call(&mut self, call: &AggregateFunction, retracts: bool) -> PlanResult<BoundCall> {
+    fn call(&mut self, call: &AggregateFunction, input: &Traits) -> PlanResult<BoundCall> {
+        let retracts = input.changes;
         let name = call.func.name();
         let function = Aggregate::named(name).expect("only these are declared");
         let arguments = &call.params.args;
@@ -134,6 +135,7 @@ impl Planner<'_> {
 
         let result = self.add_column(label, result_type.clone(), Role::Plain);
         self.columns[result].is_sum = matches!(function, Aggregate::Sum | Aggregate::Average);
+        self.columns[result].levels = vec![input.level + 1];
         let call = Call {
             function,
             column: None,
@@ -191,7 +193,7 @@ impl Planner<'_> {
         let outputs = keys
             .into_iter()
             .map(output_of)
-            .chain(calls.iter().map(|call| reference(call.result)))
+            .chain(calls.iter().map(|call| self.result_of(call, &calls)))
             .collect();
 
         let is_running = matches!(grouping, Grouping::Keys(Timing::AtOnce { .. }));
@@ -201,6 +203,15 @@ impl Planner<'_> {
 
         let step = Step::Aggregate(AggregateStep { input, keys: key_ids, calls, grouping, time });
         Ok(Relation { outputs, ..Relation::new(self.uid(kind), step, &[], traits) })
+    }
+
+    /// Returns the result of the first call that computes the same, so that a copy which an edit adds has the same past.
+    fn result_of(&self, call: &BoundCall, calls: &[BoundCall]) -> Expr {
+        let is_same = |other: &&BoundCall| {
+            other.argument == call.argument
+                && self.columns[other.result].name == self.columns[call.result].name
+        };
+        reference(calls.iter().find(is_same).unwrap_or(call).result)
     }
 
     /// Returns `true` if the input has just got its windows, and their bounds serve only as keys.

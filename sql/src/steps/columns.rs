@@ -29,6 +29,8 @@ pub struct ColumnInfo {
     /// Its value from the step before, if its own step only passes it on.
     pub source: Option<Expr>,
     pub is_sum: bool,
+    /// The [levels](super::Traits::level) of the steps whose aggregates or ranks it is made of.
+    pub levels: Vec<usize>,
 }
 
 /// The meaning of a column for time.
@@ -79,6 +81,7 @@ impl Planner<'_> {
             role,
             source: None,
             is_sum: false,
+            levels: Vec::new(),
         });
         self.columns.len() - 1
     }
@@ -96,9 +99,23 @@ impl Planner<'_> {
                 role_after(self.role_of(value)),
             );
             self.columns[id].source = Some(value.clone());
+            self.columns[id].levels = self.levels_of(value);
             Ok(id)
         };
         values.iter().map(add).collect()
+    }
+
+    /// Returns the levels of the columns in a value, from left to right.
+    pub(super) fn levels_of(&self, value: &Expr) -> Vec<usize> {
+        let mut levels = Vec::new();
+        let visited = value.apply(|part| {
+            if let Expr::Column(column) = part {
+                levels.extend(&self.columns[id_of(column)].levels);
+            }
+            Ok(TreeNodeRecursion::Continue)
+        });
+        visited.expect("the visitor doesn't fail");
+        levels
     }
 
     pub(super) fn sources(&self, ids: &[Id]) -> Vec<Expr> {

@@ -16,7 +16,7 @@ use crate::row::types;
 use arrow::datatypes::{DataType, TimeUnit};
 use datafusion_common::tree_node::TreeNode;
 use datafusion_expr::Expr;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use tidegate::operator::StateParameters;
 use tidegate_engine::checkpoint::{Effect, SavedParameters};
 
@@ -128,6 +128,9 @@ impl Planner<'_> {
             .fixed(&format!("{side}input"), kind);
 
         parameters = parameters.and(self.key_precision(side, &wanted.keys));
+        parameters = parameters.and(
+            self.origins(side, wanted.keys.iter().chain(&wanted.values).chain(&input.filters)),
+        );
         for value in &wanted.keys {
             let name = format!("type of {side}key {}", self.name_of(value));
             parameters = parameters.fixed(&name, types::name(&self.type_of(value)?));
@@ -161,6 +164,29 @@ impl Planner<'_> {
             });
             notice.into_iter().collect()
         })))
+    }
+
+    /// Returns the parameters that tell values with one name apart, such as the `count(*)` of a step and that of the next.
+    fn origins<'e>(&self, side: &str, values: impl Iterator<Item = &'e Expr>) -> StateParameters {
+        let mut by_name: BTreeMap<String, Vec<Vec<usize>>> = BTreeMap::new();
+        for value in values {
+            by_name.entry(self.name_of(value)).or_default().push(self.levels_of(value));
+        }
+
+        let mut parameters = StateParameters::default();
+        for (name, mut levels) in by_name {
+            // A copy shares the slot of its original, but only if no other value has that name.
+            if levels.iter().all(|other| *other == levels[0]) {
+                levels.truncate(1);
+            }
+            let steps: Vec<String> =
+                levels.concat().iter().map(|level| format!("level {level}")).collect();
+            if !steps.is_empty() {
+                parameters =
+                    parameters.fixed(&format!("source of {side}{name}"), steps.join(" and "));
+            }
+        }
+        parameters
     }
 
     /// Returns the slots for the columns that a step stores. A column may be new, unless it is `required`.
@@ -200,8 +226,11 @@ impl Planner<'_> {
             notices.collect()
         });
 
+        let sources = self.sources(ids);
+        let original_of =
+            |value| sources.iter().position(|other| other == value).expect("it is among them");
         let slots = Slots::new(ids.iter().map(|id| self.columns[*id].name.clone()).collect());
-        (slots, parameters.and(review))
+        (slots.with_originals(sources.iter().map(original_of).collect()), parameters.and(review))
     }
 
     /// Returns the parameters of aggregates, which are given by their results and the types of their arguments.

@@ -195,6 +195,7 @@ impl Planner<'_> {
         }
 
         let rank = self.add_column("row_number()", DataType::Int64, Role::Plain);
+        self.columns[rank].levels = vec![input.traits.level + 1];
         let outputs = [&columns[..input.outputs.len()], &[rank]].concat();
         let mut traits =
             input.traits.of_results(matches!(timing, Timing::AtOnce { .. }) && !keeps_first);

@@ -49,9 +49,13 @@ impl Planner<'_> {
                 .map(|value| self.role_of(value))
                 .reduce(common_role)
                 .unwrap_or(Role::Plain);
+            let levels = values.clone().flat_map(|value| self.levels_of(value)).collect();
             let mut names: Vec<_> = values.map(|value| self.name_of(value)).collect();
             names.dedup();
-            ids.push(self.add_column(names.join(" or "), data_type, role));
+
+            let id = self.add_column(names.join(" or "), data_type, role);
+            self.columns[id].levels = levels;
+            ids.push(id);
         }
 
         let traits = branches[1..]

@@ -3,8 +3,8 @@
 
 use super::obstacles::Actors;
 use super::{
-    ASYNC_CALLS, BETTER_KEY, Interval, MIN_BUSY_SHARE, MIN_WORKING_RATIO, MORE_CORES, ThreadUse,
-    describe_partitions, has_no_exchange, percent,
+    ASYNC_CALLS, BETTER_KEY, Interval, MIN_BLOCKED_SHARE, MIN_BUSY_SHARE, MIN_WORKING_RATIO,
+    MORE_CORES, ThreadUse, describe_partitions, has_no_exchange, percent,
 };
 use crate::monitoring::figures::SubtaskFigures;
 use crate::pressure::reason::{Bottleneck, Diagnosis};
@@ -26,8 +26,9 @@ pub(super) fn diagnose_threads(actors: &Actors<'_>, interval: &Interval<'_>) -> 
     }
     if interval.thread_use(busy) == ThreadUse::Starved {
         // On a busy machine, the short turns of many idle actors add up, too. They hold nothing back.
-        let is_limited =
-            interval.is_full(busy) || actors.highest_busy_share() >= MIN_BUSY_SHARE / 2.0;
+        let is_limited = interval.is_full(busy)
+            || actors.highest_busy_share() >= MIN_BUSY_SHARE / 2.0
+            || interval.subtasks.iter().any(|subtask| subtask.blocked >= MIN_BLOCKED_SHARE);
         return is_limited.then(|| Diagnosis { is_obstacle: true, ..starved(interval) });
     }
 

@@ -163,8 +163,8 @@ fn full_threads_are_seen_though_no_actor_is_busy_all_the_time() {
 
 #[test]
 fn other_programs_hold_a_job_back_only_if_it_has_work() {
-    let on_a_full_machine = |busy: f64| {
-        let subtasks: Vec<_> = (0..16).map(|n| subtask(n / 8, n % 8, busy, 0.0)).collect();
+    let on_a_full_machine = |busy: f64, blocked: f64| {
+        let subtasks: Vec<_> = (0..16).map(|n| subtask(n / 8, n % 8, busy, blocked)).collect();
         let interval = Interval {
             subtasks: &subtasks,
             vertices: &[],
@@ -175,8 +175,9 @@ fn other_programs_hold_a_job_back_only_if_it_has_work() {
         };
         diagnose_with_obstacle(&job(8, 1), &interval).0.kind
     };
-    assert_eq!(on_a_full_machine(0.1), Bottleneck::Source);
-    assert_eq!(on_a_full_machine(0.4), Bottleneck::Processor);
+    assert_eq!(on_a_full_machine(0.1, 0.0), Bottleneck::Source);
+    assert_eq!(on_a_full_machine(0.4, 0.0), Bottleneck::Processor);
+    assert_eq!(on_a_full_machine(0.1, 0.8), Bottleneck::Processor);
 }
 
 #[test]
