@@ -49,7 +49,7 @@ class Files(unittest.TestCase):
         rows = written(a="s,n\nx,9\n", b="S,N\ny,10\n")
         self.assertEqual(answer(f"SELECT max(n) FROM {rows}"), counted([[10]]))
 
-        for first, second in (",;", ";,", ";\t"):
+        for first, second in [(",", ";"), (";", ","), (";", "\t")]:
             rows = written(a="s,n\nx,9\n".replace(",", first), b='"n","s"\n10.5,y\n'.replace(",", second))
             self.assertEqual(answer(f"SELECT max(n) FROM {rows}"), counted([[10.5]]))
 
