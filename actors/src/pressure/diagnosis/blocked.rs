@@ -152,16 +152,13 @@ impl SlowTask {
             return self.skew();
         }
 
-        // Threads that are hardly busy can't tell how they spend their time.
-        let threads = if self.busy >= MIN_BUSY_SHARE / 2.0 {
-            interval.thread_use(self.busy_threads)
-        } else {
-            ThreadUse::Working
-        };
-        match threads {
-            ThreadUse::Starved => self.starved(interval),
-            ThreadUse::Blocked => self.blocking_code(),
-            ThreadUse::Working => self.too_much_work(interval),
+        // Threads that are hardly busy can't tell how they spend their time. In a wide task, each subtask has a small share.
+        let has_busy_subtasks = self.busy >= MIN_BUSY_SHARE / 2.0;
+        let has_busy_threads = self.busy * self.parallelism as f64 >= MIN_BUSY_SHARE / 2.0;
+        match interval.thread_use(self.busy_threads) {
+            ThreadUse::Starved if has_busy_threads => self.starved(interval),
+            ThreadUse::Blocked if has_busy_subtasks => self.blocking_code(),
+            _ => self.too_much_work(interval),
         }
     }
 

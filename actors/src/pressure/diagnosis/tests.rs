@@ -250,6 +250,25 @@ fn other_programs_are_blamed_where_they_take_the_processor() {
 }
 
 #[test]
+fn a_wide_job_that_other_programs_starve_needs_no_more_subtasks() {
+    let sources = (0..32).map(|n| waits_for(subtask(0, n, 0.01, 0.9), to(n)));
+    let subtasks: Vec<_> = sources.chain((0..32).map(|n| subtask(1, n, 0.05, 0.0))).collect();
+    let interval = Interval {
+        subtasks: &subtasks,
+        vertices: &[],
+        event_times: &[],
+        cpu: 0.3,
+        idle: Some(0.0),
+        cores: 4,
+    };
+
+    let found = diagnose(&job(32, 2), &interval);
+
+    assert!(found.text.contains("other programs use the processor"), "{}", found.text);
+    assert_eq!(found.advice, MORE_CORES);
+}
+
+#[test]
 fn a_subtask_with_most_of_the_records_is_skew() {
     let others = (0..4).map(|n| match n {
         2 => subtask(0, 2, 0.95, 0.0),
