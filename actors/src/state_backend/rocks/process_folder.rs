@@ -24,6 +24,8 @@ const PREFIX: &str = "tidegate-state-";
 const EARLIER_PREFIX: &str = "tidegate-";
 /// The file that a process locks in its folder.
 const LOCK: &str = "lock";
+/// Its name if the lock has failed. No process deletes a folder that has files, but no lock file.
+const NO_LOCK: &str = "no-lock";
 /// The file that RocksDB locks in the folder of an open database.
 const DATABASE_LOCK: &str = "LOCK";
 /// Time in which a process has opened the database for which it created a folder.
@@ -40,11 +42,11 @@ const IN_MEMORY: [FsWord; 2] = [0x0102_1994, 0x8584_58f6];
 pub(super) struct ProcessFolder {
     path: PathBuf,
     /// Holds the lock until the folder is deleted.
-    _lock: File,
+    _lock: Option<File>,
     /// Keeps systemd-tmpfiles from deleting old files, which skips a locked folder.
     _directory: Option<File>,
     /// Ends the thread of [`start_sweeping`].
-    _sweeping: Sender<()>,
+    _sweeping: Option<Sender<()>>,
 }
 
 impl ProcessFolder {
@@ -107,14 +109,35 @@ impl ProcessFolder {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(error),
         };
-        // If the file system has no locks, no process can lock the file and then delete the folder.
-        if matches!(lock.try_lock(), Err(TryLockError::WouldBlock)) || !file.exists() {
-            return Ok(None);
+        match lock.try_lock() {
+            Ok(()) if file.exists() => {}
+            Ok(()) | Err(TryLockError::WouldBlock) => return Ok(None),
+            Err(TryLockError::Error(error)) => return Self::without_lock(path, &error),
         }
 
         let directory = File::open(&path).ok().filter(|directory| directory.try_lock().is_ok());
         let sweeping = start_sweeping(path.clone(), SWEEP_INTERVAL)?;
-        Ok(Some(ProcessFolder { _directory: directory, path, _lock: lock, _sweeping: sweeping }))
+        Ok(Some(ProcessFolder {
+            _directory: directory,
+            path,
+            _lock: Some(lock),
+            _sweeping: Some(sweeping),
+        }))
+    }
+
+    /// Keeps a folder whose lock has failed. Locks may work for other processes, now or later, so the lock file must go: they
+    /// would take it for that of an ended process. Returns `None` if one has done so already.
+    fn without_lock(path: PathBuf, error: &Error) -> Result<Option<Self>> {
+        match fs::rename(path.join(LOCK), path.join(NO_LOCK)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            renamed => renamed?,
+        }
+
+        tracing::warn!(
+            "the folder {} can't be locked: {error}; if this process crashes, delete it by hand",
+            path.display()
+        );
+        Ok(Some(ProcessFolder { path, _lock: None, _directory: None, _sweeping: None }))
     }
 
     /// Returns the folder with the folders of all processes, for a path in one of them.
@@ -172,7 +195,7 @@ fn start_sweeping(own: PathBuf, interval: Duration) -> Result<Sender<()>> {
     let (sweeping, ended) = channel();
     thread::Builder::new().name("state-sweeper".into()).spawn(move || {
         while ended.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
-            // Our own lock may have failed for a passing reason.
+            // Where locks belong to a process, as with NFS, we could take our own a second time.
             let others = folders_in(ProcessFolder::state_dir_of(&own), PREFIX)
                 .filter(|folder| *folder != own);
             others.for_each(|folder| delete_unlocked(&folder));
@@ -280,6 +303,21 @@ mod tests {
             thread::yield_now();
         }
         assert!(own.exists(), "its own folder stays even without a lock");
+    }
+
+    #[test]
+    fn a_folder_whose_lock_has_failed_stays_until_it_is_dropped() {
+        let state_dir = tempfile::tempdir().expect("a folder");
+        let path = state_dir.path().join(format!("{PREFIX}{:016x}", 1));
+        fs::create_dir(&path).expect("creates");
+        fs::write(path.join(LOCK), "").expect("writes");
+        let folder = ProcessFolder::without_lock(path.clone(), &Errno::NOLCK.into());
+
+        delete_unused(state_dir.path());
+        assert!(path.exists(), "it is in use");
+
+        drop(folder);
+        assert!(!path.exists());
     }
 
     #[test]
