@@ -32,6 +32,7 @@ fn measure_event_time_that_stands_and_advances() {
     let (stands, _) = costs("0", &[]);
     let (advances, _) = costs("1", &[]);
     println!("growth: event time, P = 32: CPU {advances:.2?} instead of {stands:.2?}");
+    assert!(advances <= 2 * stands);
 
     let (_, stands) = costs("0", &["--workers", "2"]);
     let (_, advances) = costs("1", &["--workers", "2"]);
