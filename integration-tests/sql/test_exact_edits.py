@@ -47,12 +47,33 @@ class ExactEdits(WithTables):
         allowed = [f"--restore={stopped[1]}", "--allow-non-restored-state"]
         run_until(self.tables + summed.replace("0 AS y", "v AS y"), ["+U[0, 45, 45]"], *allowed)
 
+    def test_a_copy_has_that_past_behind_other_steps_too(self) -> None:
+        rows = "SELECT k, v AS x, 0 AS y FROM s"
+        joined = f"SELECT r.k, r.x, r.y FROM ({rows}) r JOIN s b ON r.k = b.k"
+        united = f"{rows} WHERE k < 3 UNION ALL {rows} WHERE k >= 3"
+        ranked = "INSERT INTO o SELECT k, n, y FROM (SELECT *, ROW_NUMBER() OVER (ORDER BY x DESC) AS n FROM ({}) j) t WHERE n <= 2"
+        scripts = [self.tables + ranked.format(below) for below in (joined, united)]
+        stopped = [run_until(script, ["[2, 2, 0]", "[4, 1, 0]"]) for script in scripts]
+
+        self.upsert("s", (6, 15))
+        for script, savepoint in zip(scripts, stopped, strict=True):
+            run_until(script.replace("0 AS y", "v AS y"), ["[6, 2, 15]"], f"--restore={savepoint}")
+
+    def test_equal_totals_are_two_keys_as_in_earlier_savepoints(self) -> None:
+        totals = "SELECT sum(x) AS a, sum(y) AS b FROM (SELECT k, v AS x, v AS y FROM s) r GROUP BY k % 2"
+        grouped = "INSERT INTO o SELECT {}, count(*) FROM (" + totals + ") g GROUP BY {}"
+        stopped = run_until(self.tables + grouped.format("a, b", "a, b"), ["[30, 30, 1]"])
+        self.assertIn("its key was (sum(v), sum(v))", self.refusal(grouped.format("a, a AS c", "a"), stopped))
+
     def test_another_value_with_the_same_name_is_refused(self) -> None:
         sizes = "SELECT c, count(*) AS n FROM (SELECT count(*) AS c FROM s GROUP BY k % 2) g GROUP BY c"
-        summed = f"INSERT INTO o SELECT 0, 0, sum(c) FROM ({sizes}) h"
-        stopped = run_until(self.tables + summed, ["[0, 0, 2]"])
-        refusal = self.refusal(summed.replace("sum(c)", "sum(n)"), stopped)
-        self.assertIn("its source of count(*) was level 2 and is level 3 now", refusal)
+        totals = "INSERT INTO o SELECT 0, {} FROM (" + sizes + ") h"
+        stopped = run_until(self.tables + totals.format("sum(c), max(n)"), ["[0, 2, 1]"])
+
+        refusal = self.refusal(totals.format("sum(n), max(c)"), stopped)
+        self.assertIn("its source of sum(count(*)) was level 2, level 4 and is level 3, level 4 now", refusal)
+        self.upsert("s", (1, 5))
+        run_until(self.tables + totals.format("max(n), sum(c)"), ["[0, 1, 3]"], f"--restore={stopped}")
 
     def test_state_that_is_left_behind_gets_a_warning(self) -> None:
         stopped = run_until(self.tables + TOTALS, ["+U[0, 2, 30]"])

@@ -10,6 +10,7 @@ mod flow;
 mod forgetting;
 mod join;
 mod names;
+mod origins;
 mod output;
 mod reader;
 mod scan;

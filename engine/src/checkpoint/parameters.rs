@@ -55,6 +55,8 @@ type Accepts = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 #[derive(Clone)]
 struct Parameter {
     name: String,
+    /// The name in messages, if it is another.
+    label: Option<&'static str>,
     value: String,
     accepts: Accepts,
     /// Set for a parameter that is [inherited](StateParameters::inherited).
@@ -81,6 +83,7 @@ impl StateParameters {
     ) -> Self {
         self.parameters.push(Parameter {
             name: name.to_owned(),
+            label: None,
             value: value.to_string(),
             accepts: Arc::new(accepts),
             value_if_missing: None,
@@ -97,6 +100,15 @@ impl StateParameters {
             added.value_if_missing = Some(value_if_missing.to_owned());
         }
         all
+    }
+
+    /// Gives the last parameter a clearer name in messages. Its stored name must stay, or it wouldn't be compared.
+    #[doc(hidden)]
+    pub fn labelled(mut self, label: &'static str) -> Self {
+        if let Some(last) = self.parameters.last_mut() {
+            last.label = Some(label);
+        }
+        self
     }
 
     /// Adds a function that tells what it means to resume from a checkpoint. It is also called if the operator is new.
@@ -190,8 +202,9 @@ impl StateParameters {
 
         self.parameters
             .iter()
-            .filter_map(|Parameter { name, value, accepts, .. }| {
+            .filter_map(|Parameter { name, label, value, accepts, .. }| {
                 let saved = saved.get(name)?;
+                let name = label.unwrap_or(name);
                 let fits = saved == value || accepts(saved);
                 (!fits).then(|| format!("its {name} was {saved} and is {value} now"))
             })

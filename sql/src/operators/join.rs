@@ -19,8 +19,17 @@ pub struct Join {
     pub pairing: Pairing,
     pub slots: [Slots; 2],
     pub bounds: Option<Bounds>,
-    /// `true` for a side whose rows ignore the time to live.
-    pub never_expires: [bool; 2],
+    pub expiry: [Expiry; 2],
+}
+
+/// The way in which a time to live applies to the rows of one side.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Expiry {
+    /// It counts from the time of each row.
+    Alone,
+    /// A row also stays as long as the other side has rows of its key.
+    WithPartners,
+    Never,
 }
 
 /// The least and the most milliseconds by which the right row of a pair may be later than the left one.
@@ -57,11 +66,17 @@ pub struct Stored {
 type Sides = [VecDeque<Stored>; 2];
 
 impl Join {
-    fn due(&self, side: Side, time: Timestamp, context: &Context) -> Option<Timestamp> {
-        match self.bounds {
-            Some(bounds) => Some(bounds.last_partner(side, time)),
-            None if self.never_expires[side] => None,
-            None => context.due(time),
+    /// Returns the time at which the oldest row of a side is over.
+    fn due(&self, sides: &Sides, side: Side, context: &Context) -> Option<Timestamp> {
+        let time = sides[side].front()?.time;
+        match (self.bounds, self.expiry[side]) {
+            (Some(bounds), _) => Some(bounds.last_partner(side, time)),
+            (_, Expiry::Alone) => context.due(time),
+            (_, Expiry::WithPartners) => {
+                let newest = sides[side.other()].back().map_or(time, |partner| partner.time);
+                context.due(time.max(newest))
+            }
+            (_, Expiry::Never) => None,
         }
     }
 
@@ -156,11 +171,23 @@ impl Join {
         }
     }
 
+    fn drop_old_rows(&self, sides: &mut Sides, side: Side, context: &mut Context) {
+        while self.due(sides, side, context).is_some_and(|due| due <= context.reached)
+            && let Some(over) = sides[side].pop_front()
+        {
+            if !context.emits_at_once()
+                && let Some(alone) = self.alone(side, &over)
+            {
+                context.emit(RowChange::insert(alone));
+            }
+        }
+    }
+
     fn schedule(&self, entry: &mut Timed<Sides>, context: &Context) {
         entry.content.take_if(|sides| sides.iter().all(VecDeque::is_empty));
-        let sides = Side::BOTH.into_iter().zip(entry.content.iter().flatten());
-        entry.due =
-            sides.filter_map(|(side, rows)| self.due(side, rows.front()?.time, context)).min();
+        entry.due = entry.content.as_ref().and_then(|sides| {
+            Side::BOTH.into_iter().filter_map(|side| self.due(sides, side, context)).min()
+        });
     }
 }
 
@@ -221,16 +248,8 @@ impl Logic for Join {
     }
 
     fn fire(&self, _: &Value, entry: &mut Timed<Sides>, context: &mut Context) -> Result {
-        for (side, rows) in Side::BOTH.into_iter().zip(entry.content.iter_mut().flatten()) {
-            while let Some(over) = rows.pop_front_if(|row| {
-                self.due(side, row.time, context).is_some_and(|due| due <= context.reached)
-            }) {
-                if !context.emits_at_once()
-                    && let Some(alone) = self.alone(side, &over)
-                {
-                    context.emit(RowChange::insert(alone));
-                }
-            }
+        if let Some(sides) = &mut entry.content {
+            Side::BOTH.into_iter().for_each(|side| self.drop_old_rows(sides, side, context));
         }
         self.schedule(entry, context);
         Ok(())

@@ -135,7 +135,8 @@ impl Planner<'_> {
 
         let result = self.add_column(label, result_type.clone(), Role::Plain);
         self.columns[result].is_sum = matches!(function, Aggregate::Sum | Aggregate::Average);
-        self.columns[result].levels = vec![input.level + 1];
+        self.columns[result].levels = self.levels_of(&argument);
+        self.columns[result].levels.push(input.level + 1);
         let call = Call {
             function,
             column: None,
@@ -190,11 +191,8 @@ impl Planner<'_> {
                 .position(|stored| *stored == key)
                 .map_or(key, |index| reference(key_ids[index]))
         };
-        let outputs = keys
-            .into_iter()
-            .map(output_of)
-            .chain(calls.iter().map(|call| self.result_of(call, &calls)))
-            .collect();
+        let results = self.results_of(&calls);
+        let outputs = keys.into_iter().map(output_of).chain(references(&results)).collect();
 
         let is_running = matches!(grouping, Grouping::Keys(Timing::AtOnce { .. }));
         let mut traits =
@@ -205,13 +203,16 @@ impl Planner<'_> {
         Ok(Relation { outputs, ..Relation::new(self.uid(kind), step, &[], traits) })
     }
 
-    /// Returns the result of the first call that computes the same, so that a copy which an edit adds has the same past.
-    fn result_of(&self, call: &BoundCall, calls: &[BoundCall]) -> Expr {
-        let is_same = |other: &&BoundCall| {
-            other.argument == call.argument
-                && self.columns[other.result].name == self.columns[call.result].name
+    /// Returns the columns of the results, and notes which are copies.
+    fn results_of(&mut self, calls: &[BoundCall]) -> Vec<Id> {
+        let results: Vec<Id> = calls.iter().map(|call| call.result).collect();
+        let definition = |call: &BoundCall| {
+            (self.columns[call.result].name.clone(), self.in_originals(&call.argument))
         };
-        reference(calls.iter().find(is_same).unwrap_or(call).result)
+        let definitions: Vec<_> = calls.iter().map(definition).collect();
+
+        self.find_copies(&results, &definitions);
+        results
     }
 
     /// Returns `true` if the input has just got its windows, and their bounds serve only as keys.
@@ -244,7 +245,9 @@ impl Planner<'_> {
         demand: &Demand,
     ) -> PlanResult<Compiled> {
         let AggregateStep { input, keys, mut calls, grouping, time } = step;
-        calls.retain(|call| demand.needed.contains(&call.result));
+
+        // A copy isn't computed again, so one that an edit adds has the past of its original.
+        calls.retain(|call| demand.needed.iter().any(|id| self.original(*id) == call.result));
 
         let mut wanted = Wanted { keys: self.sources(&keys), time, ..Wanted::default() };
         for BoundCall { argument, call, .. } in &mut calls {

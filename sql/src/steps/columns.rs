@@ -29,7 +29,9 @@ pub struct ColumnInfo {
     /// Its value from the step before, if its own step only passes it on.
     pub source: Option<Expr>,
     pub is_sum: bool,
-    /// The [levels](super::Traits::level) of the steps whose aggregates or ranks it is made of.
+    /// The first column of its step that has the same value, if that is another one.
+    pub copy_of: Option<Id>,
+    /// The [levels](super::Traits::level) of the steps whose aggregates, ranks or windows it is made of.
     pub levels: Vec<usize>,
 }
 
@@ -81,6 +83,7 @@ impl Planner<'_> {
             role,
             source: None,
             is_sum: false,
+            copy_of: None,
             levels: Vec::new(),
         });
         self.columns.len() - 1
@@ -102,20 +105,11 @@ impl Planner<'_> {
             self.columns[id].levels = self.levels_of(value);
             Ok(id)
         };
-        values.iter().map(add).collect()
-    }
+        let ids = values.iter().map(add).collect::<PlanResult<Vec<_>>>()?;
 
-    /// Returns the levels of the columns in a value, from left to right.
-    pub(super) fn levels_of(&self, value: &Expr) -> Vec<usize> {
-        let mut levels = Vec::new();
-        let visited = value.apply(|part| {
-            if let Expr::Column(column) = part {
-                levels.extend(&self.columns[id_of(column)].levels);
-            }
-            Ok(TreeNodeRecursion::Continue)
-        });
-        visited.expect("the visitor doesn't fail");
-        levels
+        let definitions: Vec<Expr> = values.iter().map(|value| self.in_originals(value)).collect();
+        self.find_copies(&ids, &definitions);
+        Ok(ids)
     }
 
     pub(super) fn sources(&self, ids: &[Id]) -> Vec<Expr> {

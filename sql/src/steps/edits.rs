@@ -3,7 +3,7 @@
 //! A parameter that differs makes the state useless. A [loss](Effect::Loss) leaves it usable, but some results inexact. Both are
 //! refused, unless the user allows non-restored state. Checkpoints contain the names and values of parameters.
 
-use super::columns::Id;
+use super::columns::{Id, references};
 use super::flow::{Demand, Wanted};
 use super::reader::{Reader, THE_RESULT};
 use super::{Planner, Relation};
@@ -16,7 +16,7 @@ use crate::row::types;
 use arrow::datatypes::{DataType, TimeUnit};
 use datafusion_common::tree_node::TreeNode;
 use datafusion_expr::Expr;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use tidegate::operator::StateParameters;
 use tidegate_engine::checkpoint::{Effect, SavedParameters};
 
@@ -63,7 +63,8 @@ impl Planner<'_> {
         // A new reader would get updates of rows that it has never seen.
         let is_new_order = reader.is_new_order;
         let accepts = move |saved: &str| is_new_order && saved.starts_with(THE_RESULT);
-        let parameters = parameters.changeable("reader", &reader.description, accepts);
+        let parameters =
+            parameters.changeable("reader", &reader.description, accepts).labelled("next step");
         let Some(result) = reader.result.clone() else { return parameters };
 
         // The old version of a row would be judged by the new text.
@@ -127,10 +128,10 @@ impl Planner<'_> {
             .fixed(&format!("{side}key"), &key)
             .fixed(&format!("{side}input"), kind);
 
-        parameters = parameters.and(self.key_precision(side, &wanted.keys));
-        parameters = parameters.and(
-            self.origins(side, wanted.keys.iter().chain(&wanted.values).chain(&input.filters)),
-        );
+        parameters = parameters
+            .and(self.key_precision(side, &wanted.keys))
+            .and(self.origins(&format!("{side}key "), &wanted.keys))
+            .and(self.origins(&format!("{side}condition "), &input.filters));
         for value in &wanted.keys {
             let name = format!("type of {side}key {}", self.name_of(value));
             parameters = parameters.fixed(&name, types::name(&self.type_of(value)?));
@@ -166,29 +167,6 @@ impl Planner<'_> {
         })))
     }
 
-    /// Returns the parameters that tell values with one name apart, such as the `count(*)` of a step and that of the next.
-    fn origins<'e>(&self, side: &str, values: impl Iterator<Item = &'e Expr>) -> StateParameters {
-        let mut by_name: BTreeMap<String, Vec<Vec<usize>>> = BTreeMap::new();
-        for value in values {
-            by_name.entry(self.name_of(value)).or_default().push(self.levels_of(value));
-        }
-
-        let mut parameters = StateParameters::default();
-        for (name, mut levels) in by_name {
-            // A copy shares the slot of its original, but only if no other value has that name.
-            if levels.iter().all(|other| *other == levels[0]) {
-                levels.truncate(1);
-            }
-            let steps: Vec<String> =
-                levels.concat().iter().map(|level| format!("level {level}")).collect();
-            if !steps.is_empty() {
-                parameters =
-                    parameters.fixed(&format!("source of {side}{name}"), steps.join(" and "));
-            }
-        }
-        parameters
-    }
-
     /// Returns the slots for the columns that a step stores. A column may be new, unless it is `required`.
     pub(super) fn stored(
         &self,
@@ -209,7 +187,8 @@ impl Planner<'_> {
 
         let row = format!("stored {side}row");
         let list = format!("({})", names.join(", "));
-        let mut parameters = StateParameters::default().changeable(&row, list, has_required);
+        let mut parameters =
+            self.origins("", &references(ids)).changeable(&row, list, has_required);
         for column in ids.iter().map(|id| &self.columns[*id]) {
             parameters = parameters
                 .fixed(&format!("type of {}", column.name), types::name(&column.data_type));
@@ -226,11 +205,12 @@ impl Planner<'_> {
             notices.collect()
         });
 
-        let sources = self.sources(ids);
-        let original_of =
-            |value| sources.iter().position(|other| other == value).expect("it is among them");
+        let first_alike = |id: &Id| {
+            let is_alike = |other: &Id| self.original(*other) == self.original(*id);
+            ids.iter().position(is_alike).expect("it is among them")
+        };
         let slots = Slots::new(ids.iter().map(|id| self.columns[*id].name.clone()).collect());
-        (slots.with_originals(sources.iter().map(original_of).collect()), parameters.and(review))
+        (slots.with_originals(ids.iter().map(first_alike).collect()), parameters.and(review))
     }
 
     /// Returns the parameters of aggregates, which are given by their results and the types of their arguments.
@@ -240,12 +220,14 @@ impl Planner<'_> {
         aggregates: &[(Id, String)],
         has_windows: bool,
     ) -> StateParameters {
-        let mut parameters = StateParameters::default();
+        let results: Vec<Id> = aggregates.iter().map(|(result, _)| *result).collect();
+        let mut parameters = self.origins("", &references(&results));
         let mut present = Vec::new();
         for (result, argument_type) in aggregates {
             let name = &self.columns[*result].name;
             parameters = parameters.fixed(&format!("{AGGREGATE}{name}"), argument_type);
-            present.push((name.clone(), demand.filtered.contains(result)));
+            let is_filtered = demand.filtered.iter().any(|id| self.original(*id) == *result);
+            present.push((name.clone(), is_filtered));
         }
 
         parameters.and(self.review(demand, move |saved| {

@@ -155,13 +155,10 @@ impl Planner<'_> {
     ) -> PlanResult<Program> {
         let find = |column: &Column| {
             let id = id_of(column);
-            (
-                layout
-                    .iter()
-                    .position(|known| *known == id)
-                    .expect("a step has all needed columns"),
-                self.columns[id].data_type.clone(),
-            )
+            let own = layout.iter().position(|known| *known == id);
+            let original = || layout.iter().position(|known| *known == self.original(id));
+            let position = own.or_else(original).expect("a step has all needed columns");
+            (position, self.columns[id].data_type.clone())
         };
         let compiler = || Compiler::new(&self.catalog.functions, &find);
         let columns = layout.iter().map(|id| &self.columns[*id]);

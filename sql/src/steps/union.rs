@@ -39,6 +39,7 @@ impl Planner<'_> {
             .collect::<PlanResult<Vec<_>>>()?;
 
         let mut ids = Vec::new();
+        let mut definitions = Vec::new();
         for index in 0..node.schema.fields().len() {
             let values = branches.iter_mut().map(|branch| &mut branch.outputs[index]).collect();
             let data_type = self.unify(values).map_err(|problem| problem.near("UNION"))?;
@@ -50,6 +51,8 @@ impl Planner<'_> {
                 .reduce(common_role)
                 .unwrap_or(Role::Plain);
             let levels = values.clone().flat_map(|value| self.levels_of(value)).collect();
+            definitions
+                .push(values.clone().map(|value| self.in_originals(value)).collect::<Vec<_>>());
             let mut names: Vec<_> = values.map(|value| self.name_of(value)).collect();
             names.dedup();
 
@@ -57,6 +60,7 @@ impl Planner<'_> {
             self.columns[id].levels = levels;
             ids.push(id);
         }
+        self.find_copies(&ids, &definitions);
 
         let traits = branches[1..]
             .iter()

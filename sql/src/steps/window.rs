@@ -100,6 +100,9 @@ impl Planner<'_> {
                 roles[index],
             )
         });
+        for id in bounds {
+            self.columns[id].levels = vec![input.traits.level + 1];
+        }
 
         let outputs = [&columns[..], &bounds].concat();
         let traits = input.traits.with_changes(false);

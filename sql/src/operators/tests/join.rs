@@ -1,14 +1,15 @@
 //! Joins against nested loops.
 
 use super::*;
-use crate::operators::join::{Bounds, Join};
+use crate::operators::join::{Bounds, Expiry, Join};
 use crate::operators::pairing::{Pairing, Side};
 use std::sync::Arc;
+use std::time::Duration;
 use tidegate::operator::Either;
 
 fn join(is_outer: [bool; 2], bounds: Option<Bounds>) -> Join {
     let pairing = Pairing { keys: 1, widths: [1, 1], is_outer, condition: Arc::default() };
-    Join { pairing, slots: [slots(1), slots(1)], bounds, never_expires: [false; 2] }
+    Join { pairing, slots: [slots(1), slots(1)], bounds, expiry: [Expiry::Alone; 2] }
 }
 
 fn push(step: &mut Step<Join>, at: i64, side: Side, change: RowChange) {
@@ -82,4 +83,23 @@ proptest! {
         };
         prop_assert_eq!(step.result(), nested_loops(&tables, is_outer, fit));
     }
+}
+
+#[test]
+fn a_partner_lives_as_long_as_the_outer_row_that_may_change() {
+    let expiry = [Expiry::Alone, Expiry::WithPartners];
+    let timing = Timing::AtOnce { time_to_live: Some(10_000) };
+    let mut step = Step::new(Join { expiry, ..join([true, false], None) }, timing);
+    let with_value = |value| row(&[Some(1), Some(value)]);
+
+    push(&mut step, 0, Side::Right, RowChange::insert(with_value(7)));
+    step.harness.advance(Duration::from_secs(7)).unwrap();
+    push(&mut step, 0, Side::Left, RowChange::insert(with_value(100)));
+    step.harness.advance(Duration::from_secs(7)).unwrap();
+    push(&mut step, 0, Side::Left, RowChange::new(Some(with_value(100)), Some(with_value(101))));
+    assert_eq!(step.result(), [row(&[Some(101), Some(7)])]);
+
+    step.harness.advance(Duration::from_secs(11)).unwrap();
+    push(&mut step, 0, Side::Left, RowChange::insert(with_value(200)));
+    assert!(step.result().contains(&row(&[Some(200), None])), "both are forgotten in the end");
 }
