@@ -205,6 +205,7 @@ class Changes(WithTables):
             self.wait_for_sweep()
             self.upsert("s", (1, 101))
             self.wait_for_line(job, '"after":{"n":1,"s":101,"a":1}')
+        self.assertIn("neither side of a join", attempt(tables + query, "--check").stderr)
         self.assertIn("no longer reach those pairs", attempt(tables + query.replace("LEFT ", ""), "--check").stderr)
 
     def test_a_time_to_live_warns_of_deletions_that_it_loses(self) -> None:
@@ -329,6 +330,9 @@ class Changes(WithTables):
             ("char(5)", "STRING", "'ab'", "'ab'", "'abcdefg'"),
             ("char(5)", "STRING", "'ab'", "'ab     '", "' ab'"),
             ("numeric(5, 0)", "STRING", "2", "'2'", "'1.6'"),
+            ("numeric(5, 2)", "STRING", "1.5", "'1.5'", "'1.504'"),
+            ("integer", "STRING", "7", "'007'", "'7.1'"),
+            ("timestamp(0)", "STRING", "'2024-01-01 10:00'", "'2024-01-01 10:00:00'", "'2024-01-01 10:00:00.2'"),
             ("uuid", "STRING", f"'{code}'", f"'{code.upper()}'", "''"),
             ("integer", "BIGINT", "7", "7", "3000000000"),
             ("bytea", "BYTES", "'ab'", "CAST('ab' AS BYTES)", "CAST('YWI=' AS BYTES)"),
@@ -353,6 +357,9 @@ class Changes(WithTables):
         cases = {
             "t TIMESTAMP(6)": (1718454896123456, "2024-06-15 12:34:56.123456"),
             "early TIMESTAMP(6)": (1_000_000, "1970-01-01 00:00:01"),
+            "last TIMESTAMP(6)": (-1, "1969-12-31 23:59:59.999999"),
+            "birthday TIMESTAMP(6)": (21_600_000_000, "1970-09-08 00:00:00"),
+            "hired TIMESTAMP(6)": (-31_490_585_000, "1969-01-01 12:36:55"),
             "m TIMESTAMP(3)": (1718454896123, "2024-06-15 12:34:56.123"),
             "never TIMESTAMP": (32503593600000, "2999-12-31 00:00:00"),
             "always TIMESTAMP(6)": (253402300799000, "9999-12-31 23:59:59"),
@@ -392,7 +399,7 @@ class Changes(WithTables):
 
     def test_a_database_gives_its_values_whole(self) -> None:
         table = self.database("n numeric, j json, l bytea[]")
-        number, document = "12345678901234567890.123456789", '{"z":1, "a":1.10}'
+        number, document = "12345678901234567890.123456789", r'{"z":1, "a":1.10, "s":"x\u0000y"}'
         sql(f"INSERT INTO {table} VALUES ({number}, '{document}', ARRAY['ab'::bytea])")
 
         declared = f"CREATE TABLE t (n STRING, j STRING, l ARRAY<BYTES>) {postgres('jdbc', table)}"

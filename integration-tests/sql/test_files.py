@@ -68,6 +68,9 @@ class Files(unittest.TestCase):
     def test_odd_headers(self) -> None:
         self.assertEqual(answer("SELECT * FROM " + written(a="a,,\n1,2,3\n")), counted([[1, 2, 3]]))
         self.assert_says("SELECT count(*) FROM " + written(a="1,2\n3,4\n"), "looks like a row")
+        for first in ("sep=;", '"sep=;"'):
+            rows = written(a=f"{first}\nname, first;n\na, b;1\n")
+            self.assertEqual(answer(f"SELECT `name, first`, n FROM {rows}"), counted([["a, b", 1]]))
 
     def test_a_row_that_looks_like_the_header_is_a_row(self) -> None:
         self.assertEqual(answer("SELECT * FROM " + written(a="a,b,n\nB,A,1\na,a,2\n")), counted([["B", "A", 1], ["a", "a", 2]]))

@@ -19,6 +19,7 @@ pub use self::csv::Csv;
 pub use csv_out::CsvOut;
 pub use json::{JsonLines, JsonLinesOut};
 pub use lines::{Lines, LinesOut};
+pub(super) use split::Dialect;
 
 use tidegate_engine::checkpoint::StateParameters;
 use tidegate_engine::error::Result;

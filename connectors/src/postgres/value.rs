@@ -4,7 +4,6 @@ use crate::mapping::times::millis_in;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as JsonValue;
 use std::borrow::Cow;
-use std::fmt::Write;
 use tidegate_engine::time::Timestamp;
 
 /// One value of a record. Checkpoints hold it.
@@ -116,12 +115,7 @@ fn time(millis: i64) -> String {
 }
 
 fn hex(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(2 + 2 * bytes.len());
-    text.push_str("\\x");
-    for byte in bytes {
-        let _ = write!(text, "{byte:02x}");
-    }
-    text
+    format!("\\x{}", hex::encode(bytes))
 }
 
 /// Returns `true` if the text is a JSON object or array that PostgreSQL can store.

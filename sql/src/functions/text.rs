@@ -57,10 +57,10 @@ pub fn register(functions: &mut Functions) {
     });
 
     functions.add_strict("md5(text)", Utf8, |values| {
-        Ok(hex(&<md5::Md5 as md5::Digest>::digest(values[0].bytes())))
+        Ok(hex::encode(<md5::Md5 as md5::Digest>::digest(values[0].bytes())).into())
     });
     functions.add_strict("sha256(text)", Utf8, |values| {
-        Ok(hex(&<sha2::Sha256 as sha2::Digest>::digest(values[0].bytes())))
+        Ok(hex::encode(<sha2::Sha256 as sha2::Digest>::digest(values[0].bytes())).into())
     });
     functions.add_strict("to_base64(text)", Utf8, |values| {
         check_length(values[0].bytes().len() / 3 * 4)?;
@@ -87,14 +87,6 @@ fn length(text: &str) -> i64 {
 fn split_at(text: &str, characters: i64) -> (&str, &str) {
     let found = text.char_indices().nth(characters.max(0) as usize);
     text.split_at(found.map_or(text.len(), |(offset, _)| offset))
-}
-
-fn hex(bytes: &[u8]) -> Value {
-    let digits = bytes
-        .iter()
-        .flat_map(|byte| [byte >> 4, byte & 15])
-        .filter_map(|digit| char::from_digit(digit.into(), 16));
-    digits.collect::<String>().into()
 }
 
 fn join(separator: &str, values: &[Value]) -> ValueResult {

@@ -99,7 +99,7 @@ impl<'de> Visitor<'de> for Fields {
         {
             layout.warning.call_once(|| {
                 tracing::warn!(
-                    "a file lacks the column '{}', which is NULL in its rows",
+                    "a file lacks the column '{}', which is NULL in its rows; compare the headers of the files",
                     text::printable(name)
                 );
             });

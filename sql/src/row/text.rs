@@ -131,9 +131,10 @@ pub fn is_code(text: &str) -> bool {
 
 /// Reads Base64, or the hexadecimal form that PostgreSQL gives the items of an array.
 fn parse_bytes(word: &str) -> Option<Vec<u8>> {
-    let Some(digits) = word.strip_prefix("\\x") else { return BASE64_STANDARD.decode(word).ok() };
-    let pairs = (0..digits.len()).step_by(2).map(|at| digits.get(at..at + 2));
-    pairs.map(|pair| u8::from_str_radix(pair?, 16).ok()).collect()
+    match word.strip_prefix("\\x") {
+        Some(digits) => hex::decode(digits).ok(),
+        None => BASE64_STANDARD.decode(word).ok(),
+    }
 }
 
 fn parse_bool(word: &str) -> Option<bool> {

@@ -6,7 +6,7 @@ use super::{Connector, Table, postgres_scan};
 use crate::calc::{Numbered, Program};
 use crate::row::cast::cast;
 use crate::row::layout::{Layout, TableRow};
-use crate::row::{Row, Value};
+use crate::row::{Row, Value, decimal, time};
 use arrow::datatypes::{DataType, Fields};
 use rustc_hash::{FxHashMap, FxHashSet};
 use std::sync::{Arc, OnceLock};
@@ -134,21 +134,33 @@ fn is_match(asked: &Value, found: &[Value]) -> bool {
     })
 }
 
-/// Returns `true` if texts differ only as those of a `uuid`, a `citext` or a `char(5)` may.
+/// Returns `true` if texts differ only as those of a `uuid`, a `citext`, a `char(5)`, a number or a time may.
 fn is_other_spelling(asked: &str, found: &str) -> bool {
+    if is_same_number(asked, found) {
+        return true;
+    }
+
     let letters = |text: &str| {
         text.to_lowercase().replace(|character: char| !character.is_alphanumeric(), "")
     };
+    let is_same_time = time::parse_leniently(asked)
+        .is_some_and(|asked| Some(asked) == time::parse_leniently(found));
     // A `varchar` cuts the spaces that it has no room for, although they count.
     let is_cut = asked.starts_with(found) && !found.ends_with(' ');
-    letters(asked) == letters(found) && !is_cut
+    (letters(asked) == letters(found) || is_same_time) && !is_cut
+}
+
+/// Returns `true` for texts such as `1.5` and `01.50`.
+fn is_same_number(one: &str, other: &str) -> bool {
+    let places = |text: &str| text.split_once('.').map_or(0, |(_, fraction)| fraction.len());
+    let scale = places(one).max(places(other)) as i32;
+    decimal::parse(one, scale).is_some_and(|number| Some(number) == decimal::parse(other, scale))
 }
 
 /// Returns a value in the form that the database reads from JSON.
 fn for_database(value: Value, data_type: &DataType) -> Value {
     if let Value::Bytes(bytes) = &value {
-        let digits: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-        return format!("\\x{digits}").into();
+        return format!("\\x{}", hex::encode(&bytes[..])).into();
     }
 
     // A column of integers takes no fraction, not even zeros.

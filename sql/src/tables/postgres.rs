@@ -97,7 +97,10 @@ impl Postgres {
                     format!("replace(encode({name}, 'base64'), chr(10), '') AS {name}")
                 }
                 // Inside the row's JSON, a number or an object would lose digits when it is parsed.
-                (name, DataType::Utf8) => format!("to_json({name}) #>> '{{}}' AS {name}"),
+                (name, DataType::Utf8) => format!(
+                    "CASE WHEN json_typeof(to_json({name})) IN ('string', 'null') THEN to_json({name}) \
+                     ELSE to_json(to_json({name})::text) END AS {name}"
+                ),
                 (name, _) => name,
             });
         let values = values.collect::<Vec<_>>().join(", ");

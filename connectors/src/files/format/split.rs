@@ -2,19 +2,19 @@
 
 /// The characters that separate and quote the fields of a file.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Dialect {
-    pub(super) delimiter: u8,
+pub(crate) struct Dialect {
+    pub(crate) delimiter: u8,
     /// The character that makes a quote inside quotes an ordinary one; a doubled quote always is.
-    pub(super) escape: Option<u8>,
+    pub(crate) escape: Option<u8>,
     /// `true` if the spaces after each delimiter belong to no field.
-    pub(super) is_spaced: bool,
+    pub(crate) is_spaced: bool,
     /// `false` if quotes are ordinary characters.
-    pub(super) has_quoting: bool,
+    pub(crate) has_quoting: bool,
 }
 
 /// The reason why a quoted field can't be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Misquoted {
+pub(crate) enum Misquoted {
     /// The row ends before its closing quote.
     Open,
     /// Text follows the closing quote.
@@ -22,7 +22,7 @@ pub(super) enum Misquoted {
 }
 
 impl Dialect {
-    pub(super) fn new(delimiter: u8) -> Self {
+    pub(crate) fn new(delimiter: u8) -> Self {
         Dialect { delimiter, escape: None, is_spaced: false, has_quoting: true }
     }
 
@@ -57,7 +57,7 @@ impl Dialect {
     }
 
     /// Returns the fields of one row, such as the header.
-    pub(super) fn fields_of(self, record: &str) -> Result<Vec<String>, Misquoted> {
+    pub(crate) fn fields_of(self, record: &str) -> Result<Vec<String>, Misquoted> {
         let mut unquoted = Vec::new();
         let mut fields = Vec::new();
         let text = self.split(record, &mut unquoted, &mut fields)?;

@@ -145,11 +145,7 @@ fn take_quoted(rest: &mut &str) -> Option<String> {
 }
 
 fn parse_hex(text: &str) -> Option<Vec<u8>> {
-    let digits = text.strip_prefix(r"\x")?;
-    (0..digits.len())
-        .step_by(2)
-        .map(|at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok())
-        .collect()
+    hex::decode(text.strip_prefix(r"\x")?).ok()
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use crate::row::layout::Column;
 use crate::row::text;
-use crate::row::time::{self, DAY_MICROS, DAY_MILLIS};
+use crate::row::time::{self, DAY_MICROS, DAY_MILLIS, SECOND_MICROS};
 use crate::row::types::FINE_TIMESTAMP;
 use arrow::datatypes::TimeUnit;
 
@@ -46,8 +46,7 @@ fn guess_millis(number: i64, column: &Column) -> bool {
         return true;
     }
 
-    // Databases use the hours around 1970-01-01 for "no time".
-    let is_millis = if is_usual { size >= DAY_MICROS as u64 } else { is_placeholder(number) };
+    let is_millis = if is_usual { !is_near_epoch(number) } else { is_placeholder(number) };
     column.warning.call_once(|| {
         let unit = if is_millis { "milliseconds" } else { "microseconds" };
         tracing::warn!(
@@ -57,6 +56,14 @@ fn guess_millis(number: i64, column: &Column) -> bool {
         );
     });
     is_millis
+}
+
+/// Returns `true` for microseconds within a day of 1970-01-01, which databases use for "no time". As milliseconds, they would
+/// be from 1967 to 1972, so those that look like a date of birth or a time in whole seconds don't count.
+fn is_near_epoch(number: i64) -> bool {
+    let is_date = number % DAY_MILLIS == 0;
+    let has_whole_seconds = number % 1000 == 0 && number % SECOND_MICROS != 0;
+    number.abs() < DAY_MICROS && !is_date && !has_whole_seconds
 }
 
 /// Returns `true` for the days at the turn of a millennium, such as 9999-12-31, which stand for "never" or "always".

@@ -73,11 +73,19 @@ fn first_lines(path: &str, count: usize) -> PlanResult<Vec<Vec<String>>> {
 }
 
 fn is_above_header(line: &str) -> bool {
-    line.is_empty() || line.starts_with("sep=")
+    line.is_empty() || declared_delimiter(line).is_some()
+}
+
+/// Returns the delimiter in a line such as `sep=;`, which Excel puts first.
+fn declared_delimiter(line: &str) -> Option<u8> {
+    let (name, delimiter) = line.trim_matches('"').split_once('=')?;
+    let [delimiter] = delimiter.as_bytes() else { return None };
+    name.eq_ignore_ascii_case("sep").then_some(*delimiter)
 }
 
 /// Returns the delimiter and the records, from the header on.
 fn split(lines: &[String], delimiter: Option<u8>) -> (u8, Vec<StringRecord>) {
+    let declared = lines.first().and_then(|line| declared_delimiter(line));
     let lines: Vec<&str> =
         lines.iter().map(String::as_str).skip_while(|line| is_above_header(line)).collect();
     let unquoted: String = lines.first().unwrap_or(&"").split('"').step_by(2).collect();
@@ -85,7 +93,7 @@ fn split(lines: &[String], delimiter: Option<u8>) -> (u8, Vec<StringRecord>) {
         .iter()
         .copied()
         .max_by_key(|candidate| unquoted.matches(char::from(*candidate)).count());
-    let delimiter = delimiter.or(most_used).unwrap_or(b',');
+    let delimiter = delimiter.or(declared).or(most_used).unwrap_or(b',');
 
     let text = lines.join("\n");
     let reader = csv::ReaderBuilder::new()

@@ -1,7 +1,7 @@
 //! Finds the header of a file below the lines that people and spreadsheets write above it.
 
 use super::cutter::{BOM, Cutter, trimmed};
-use crate::files::format::Framing;
+use crate::files::format::{Dialect, Framing};
 use crate::files::source::read_options::ReadOptions;
 use std::ops::Range;
 
@@ -32,26 +32,22 @@ pub(crate) fn is_header(line: &[u8], options: ReadOptions) -> bool {
 
     let line = String::from_utf8_lossy(line.strip_prefix(BOM).unwrap_or(line));
     let delimiter = match options.rules.framing {
-        Framing::Quoted { delimiter } => char::from(delimiter),
-        _ => ',',
+        Framing::Quoted { delimiter } => delimiter,
+        _ => b',',
     };
-    [delimiter, ',', ';', '\t', '|']
+    [delimiter, b',', b';', b'\t', b'|']
         .into_iter()
-        .any(|delimiter| names_columns(&line, delimiter, columns))
+        .any(|delimiter| names_columns(line.trim(), delimiter, columns))
 }
 
 /// Returns `true` if the fields of a line name most of the columns, or nothing else.
-fn names_columns(line: &str, delimiter: char, columns: &[&str]) -> bool {
-    // A quote in the middle of a field, as in `5" size`, is an ordinary character.
-    let mut opens_with_quote = None;
-    let mut is_quoted = false;
-    let fields = line.split(|character| {
-        is_quoted ^= *opens_with_quote.get_or_insert(character == '"') && character == '"';
-        let ends_field = character == delimiter && !is_quoted;
-        opens_with_quote.take_if(|_| ends_field);
-        ends_field
-    });
-    let names: Vec<&str> = fields.map(|field| field.trim().trim_matches('"').trim()).collect();
+fn names_columns(line: &str, delimiter: u8, columns: &[&str]) -> bool {
+    // A name with a line end leaves its quote open, and the other names still count.
+    let dialect = Dialect::new(delimiter);
+    let without_quoting = |_| Dialect { has_quoting: false, ..dialect }.fields_of(line);
+    let fields = dialect.fields_of(line).or_else(without_quoting).unwrap_or_default();
+    let names: Vec<&str> =
+        fields.iter().map(|field| field.trim().trim_matches('"').trim()).collect();
 
     let is_named = |column: &&&str| names.iter().any(|name| name.eq_ignore_ascii_case(column));
     let named = columns.iter().filter(is_named).count();
