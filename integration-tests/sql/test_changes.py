@@ -205,7 +205,9 @@ class Changes(WithTables):
             self.wait_for_sweep()
             self.upsert("s", (1, 101))
             self.wait_for_line(job, '"after":{"n":1,"s":101,"a":1}')
-        self.assertIn("neither side of a join", attempt(tables + query, "--check").stderr)
+        self.assertIn("neither side of an outer join", attempt(tables + query, "--check").stderr)
+        chained = "SELECT count(*) FROM a x JOIN s ON x.k = s.k LEFT JOIN a y ON x.k = y.k"
+        self.assertIn("pairs with forgotten partners", attempt(tables + chained, "--check").stderr)
         self.assertIn("no longer reach those pairs", attempt(tables + query.replace("LEFT ", ""), "--check").stderr)
 
     def test_a_time_to_live_warns_of_deletions_that_it_loses(self) -> None:

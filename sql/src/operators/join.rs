@@ -19,17 +19,10 @@ pub struct Join {
     pub pairing: Pairing,
     pub slots: [Slots; 2],
     pub bounds: Option<Bounds>,
-    pub expiry: [Expiry; 2],
-}
-
-/// The way in which a time to live applies to the rows of one side.
-#[derive(Clone, Copy, PartialEq)]
-pub enum Expiry {
-    /// It counts from the time of each row.
-    Alone,
-    /// A row also stays as long as the other side has rows of its key.
-    WithPartners,
-    Never,
+    /// `true` for a side whose rows ignore the time to live.
+    pub never_expires: [bool; 2],
+    /// The results are summed or ranked, so an outer row whose partner has expired must not come a second time, without one.
+    pub counts_once: bool,
 }
 
 /// The least and the most milliseconds by which the right row of a pair may be later than the left one.
@@ -66,17 +59,11 @@ pub struct Stored {
 type Sides = [VecDeque<Stored>; 2];
 
 impl Join {
-    /// Returns the time at which the oldest row of a side is over.
-    fn due(&self, sides: &Sides, side: Side, context: &Context) -> Option<Timestamp> {
-        let time = sides[side].front()?.time;
-        match (self.bounds, self.expiry[side]) {
-            (Some(bounds), _) => Some(bounds.last_partner(side, time)),
-            (_, Expiry::Alone) => context.due(time),
-            (_, Expiry::WithPartners) => {
-                let newest = sides[side.other()].back().map_or(time, |partner| partner.time);
-                context.due(time.max(newest))
-            }
-            (_, Expiry::Never) => None,
+    fn due(&self, side: Side, time: Timestamp, context: &Context) -> Option<Timestamp> {
+        match self.bounds {
+            Some(bounds) => Some(bounds.last_partner(side, time)),
+            None if self.never_expires[side] => None,
+            None => context.due(time),
         }
     }
 
@@ -113,6 +100,7 @@ impl Join {
         sides: &mut Sides,
         side: Side,
         row: &[Value],
+        expired_partners: u64,
         context: &mut Context,
     ) -> Result {
         let mut own = Stored {
@@ -122,7 +110,7 @@ impl Join {
         };
         let mut pairs = self.candidates(side, &own, &sides[side.other()]);
         self.pairing.check(&mut pairs, &context.rejects)?;
-        own.partners = pairs.len() as u64;
+        own.partners = pairs.len() as u64 + expired_partners;
 
         for (index, pair) in pairs {
             let partner = &mut sides[side.other()][index];
@@ -151,15 +139,17 @@ impl Join {
         Ok(())
     }
 
-    fn remove(&self, sides: &mut Sides, side: Side, row: &[Value], context: &mut Context) {
+    /// Returns the number of the row's pairs that can't be taken back, because their other row has expired.
+    fn remove(&self, sides: &mut Sides, side: Side, row: &[Value], context: &mut Context) -> u64 {
         let rows = sides[side].iter().map(|stored| &stored.row).enumerate().rev();
         let found = self.slots[side].find(rows, self.pairing.values(side, row));
         // It is missing only if it has expired.
-        let Some(own) = found.and_then(|index| sides[side].remove(index)) else { return };
+        let Some(own) = found.and_then(|index| sides[side].remove(index)) else { return 0 };
 
         // A pair on which the condition fails has been reported when it was new.
         let mut pairs = self.candidates(side, &own, &sides[side.other()]);
         self.pairing.condition.run(&mut pairs);
+        let expired_partners = own.partners.saturating_sub(pairs.len() as u64);
 
         for (index, pair) in pairs {
             let partner = &mut sides[side.other()][index];
@@ -169,25 +159,14 @@ impl Join {
         if let Some(alone) = self.alone(side, &own) {
             context.emit(RowChange::delete(alone));
         }
-    }
-
-    fn drop_old_rows(&self, sides: &mut Sides, side: Side, context: &mut Context) {
-        while self.due(sides, side, context).is_some_and(|due| due <= context.reached)
-            && let Some(over) = sides[side].pop_front()
-        {
-            if !context.emits_at_once()
-                && let Some(alone) = self.alone(side, &over)
-            {
-                context.emit(RowChange::insert(alone));
-            }
-        }
+        expired_partners
     }
 
     fn schedule(&self, entry: &mut Timed<Sides>, context: &Context) {
         entry.content.take_if(|sides| sides.iter().all(VecDeque::is_empty));
-        entry.due = entry.content.as_ref().and_then(|sides| {
-            Side::BOTH.into_iter().filter_map(|side| self.due(sides, side, context)).min()
-        });
+        let sides = Side::BOTH.into_iter().zip(entry.content.iter().flatten());
+        entry.due =
+            sides.filter_map(|(side, rows)| self.due(side, rows.front()?.time, context)).min();
     }
 }
 
@@ -232,12 +211,11 @@ impl Logic for Join {
         }
 
         let sides = entry.content.get_or_insert_default();
-        if let Some(old) = &change.before {
-            self.remove(sides, side, old, context);
-        }
+        let expired = change.before.as_ref().map(|old| self.remove(sides, side, old, context));
+        let expired_partners = expired.filter(|_| self.counts_once).unwrap_or(0);
         let deletions = context.results.len();
         if let Some(new) = &change.after {
-            self.insert(sides, side, new, context)?;
+            self.insert(sides, side, new, expired_partners, context)?;
         }
 
         if deletions > 0 {
@@ -248,8 +226,16 @@ impl Logic for Join {
     }
 
     fn fire(&self, _: &Value, entry: &mut Timed<Sides>, context: &mut Context) -> Result {
-        if let Some(sides) = &mut entry.content {
-            Side::BOTH.into_iter().for_each(|side| self.drop_old_rows(sides, side, context));
+        for (side, rows) in Side::BOTH.into_iter().zip(entry.content.iter_mut().flatten()) {
+            while let Some(over) = rows.pop_front_if(|row| {
+                self.due(side, row.time, context).is_some_and(|due| due <= context.reached)
+            }) {
+                if !context.emits_at_once()
+                    && let Some(alone) = self.alone(side, &over)
+                {
+                    context.emit(RowChange::insert(alone));
+                }
+            }
         }
         self.schedule(entry, context);
         Ok(())

@@ -4,8 +4,6 @@
 use super::flow::{Demand, position_or_push};
 use super::reader::{Counting, Reader};
 use super::{Planner, Traits};
-use crate::operators::join::Expiry;
-use crate::operators::pairing::Side;
 use crate::settings::COUNTED_ROWS;
 
 /// The reason why rows may be taken back at any later time.
@@ -18,14 +16,6 @@ pub enum Lasting {
     AsResults,
     /// They come from a table of changes.
     AsTable,
-}
-
-/// The rows of one side of a join.
-#[derive(Clone, Copy)]
-pub struct SideRows {
-    pub lasting: Lasting,
-    /// They change, and are emitted even without a partner.
-    pub are_outer_changes: bool,
 }
 
 impl Planner<'_> {
@@ -53,42 +43,42 @@ impl Planner<'_> {
         must_keep
     }
 
-    /// Decides how the time to live applies to each side of a join.
-    pub(super) fn expiry_of_sides(
+    /// Returns for each side of a join whether its rows must outlast the time to live.
+    pub(super) fn kept_sides(
         &mut self,
         results: Lasting,
-        sides: [SideRows; 2],
+        sides: [Lasting; 2],
         demand: &Demand,
-    ) -> [Expiry; 2] {
+    ) -> [bool; 2] {
         // An outer row whose partner is forgotten would come again without one, beside its old pair.
         let counting = demand.counting();
         if counting == Counting::Yes && self.must_keep(results, counting) {
-            let warning = "'table.exec.state.ttl' applies to neither side of a join whose changing rows are summed or ranked; if one \
-                           side has endless events, sum those before the join";
-            if sides.iter().any(|rows| rows.lasting == Lasting::No) {
+            if sides.contains(&Lasting::No) {
+                let warning = "'table.exec.state.ttl' applies to neither side of an outer join whose changing rows are summed or \
+                               ranked; if one side has endless events, sum those before the join";
                 position_or_push(&mut self.warnings, warning.to_owned());
             }
-            return [Expiry::Never; 2];
+            return [true; 2];
         }
 
-        let kept = sides.map(|rows| self.must_keep(rows.lasting, counting));
+        let kept = sides.map(|rows| self.must_keep(rows, counting));
         if kept[0] != kept[1] {
             let warning = "with 'table.exec.state.ttl', a join forgets its rows that never change; later changes of their \
                            partners no longer reach those pairs, nor the totals over them";
             position_or_push(&mut self.warnings, warning.to_owned());
         }
+        kept
+    }
 
-        // The same holds for an outer row that changes only until it is forgotten itself.
-        let is_exact = counting == Counting::Yes && self.settings.keeps_counted_rows;
-        Side::BOTH.map(|side| {
-            if kept[side] {
-                Expiry::Never
-            } else if is_exact && sides[side.other()].are_outer_changes {
-                Expiry::WithPartners
-            } else {
-                Expiry::Alone
-            }
-        })
+    /// Returns `true` if a join whose outer rows change must leave out the updates of those whose partner has expired.
+    pub(super) fn counts_outer_rows_once(&mut self, kept: [bool; 2], demand: &Demand) -> bool {
+        let is_needed = kept != [true; 2] && self.outlasts(Lasting::AsResults, demand.counting());
+        if is_needed {
+            let warning = "with 'table.exec.state.ttl', the changes of a row in an outer join no longer reach its pairs with \
+                           forgotten partners, nor the totals over them";
+            position_or_push(&mut self.warnings, warning.to_owned());
+        }
+        is_needed
     }
 
     /// Warns of what a time to live does to a step whose rows change.

@@ -5,7 +5,6 @@ use super::columns::{
 };
 use super::edits::{Memory, of_kind};
 use super::flow::{Compiled, Demand, Time, Wanted, check_repeatable};
-use super::forgetting::SideRows;
 use super::{Lasting, Planner, Relation, Step, Traits};
 use crate::functions::markers::AS_OF;
 use crate::operators::as_of::AsOf;
@@ -333,10 +332,8 @@ impl Planner<'_> {
             .and(self.step_parameters(demand, &sources, memory))
             .fixed("ON", format_args!("({})", self.names_of(own_conditions)));
 
-        let rows = step.sides.each_ref().map(|side| SideRows {
-            lasting: side.input.traits.lasting,
-            are_outer_changes: side.is_outer && side.input.traits.changes,
-        });
+        let has_outer_changes =
+            step.sides.iter().any(|side| side.is_outer && side.input.traits.changes);
         let [left, right] = step.sides;
         let left = self.compile_input(left, Side::Left, &columns, &required, demand)?;
         let right = self.compile_input(right, Side::Right, &columns, &required, demand)?;
@@ -346,8 +343,10 @@ impl Planner<'_> {
 
         let node = match step.method {
             Method::Symmetric(bounds) => {
-                let expiry = self.expiry_of_sides(lasting, rows, demand);
-                let join = Join { pairing, slots, bounds, expiry };
+                let never_expires = self.kept_sides(lasting, [left.lasting, right.lasting], demand);
+                let counts_once =
+                    has_outer_changes && self.counts_outer_rows_once(never_expires, demand);
+                let join = Join { pairing, slots, bounds, never_expires, counts_once };
                 Node::Join(flows, Stateful::new(join, step.timing, parameters))
             }
             _ => {
@@ -378,7 +377,8 @@ impl Planner<'_> {
             .and(self.input_parameters(demand, &name, &input, &mut wanted)?)
             .and(self.precision_parameters(demand, &name, &compared, &mut wanted)?);
 
-        Ok(CompiledInput { flow: self.flow(input, wanted)?, slots, parameters })
+        let lasting = input.traits.lasting;
+        Ok(CompiledInput { flow: self.flow(input, wanted)?, slots, parameters, lasting })
     }
 }
 
@@ -387,6 +387,7 @@ struct CompiledInput {
     flow: Flow,
     slots: Slots,
     parameters: StateParameters,
+    lasting: Lasting,
 }
 
 /// A condition that compares two event times: `left + distance operator right`.

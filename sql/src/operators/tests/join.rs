@@ -1,7 +1,7 @@
 //! Joins against nested loops.
 
 use super::*;
-use crate::operators::join::{Bounds, Expiry, Join};
+use crate::operators::join::{Bounds, Join};
 use crate::operators::pairing::{Pairing, Side};
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,13 @@ use tidegate::operator::Either;
 
 fn join(is_outer: [bool; 2], bounds: Option<Bounds>) -> Join {
     let pairing = Pairing { keys: 1, widths: [1, 1], is_outer, condition: Arc::default() };
-    Join { pairing, slots: [slots(1), slots(1)], bounds, expiry: [Expiry::Alone; 2] }
+    Join {
+        pairing,
+        slots: [slots(1), slots(1)],
+        bounds,
+        never_expires: [false; 2],
+        counts_once: true,
+    }
 }
 
 fn push(step: &mut Step<Join>, at: i64, side: Side, change: RowChange) {
@@ -86,20 +92,17 @@ proptest! {
 }
 
 #[test]
-fn a_partner_lives_as_long_as_the_outer_row_that_may_change() {
-    let expiry = [Expiry::Alone, Expiry::WithPartners];
+fn an_outer_row_whose_partner_has_expired_comes_no_second_time() {
     let timing = Timing::AtOnce { time_to_live: Some(10_000) };
-    let mut step = Step::new(Join { expiry, ..join([true, false], None) }, timing);
+    let mut step = Step::new(join([true, false], None), timing);
     let with_value = |value| row(&[Some(1), Some(value)]);
-
     push(&mut step, 0, Side::Right, RowChange::insert(with_value(7)));
     step.harness.advance(Duration::from_secs(7)).unwrap();
     push(&mut step, 0, Side::Left, RowChange::insert(with_value(100)));
     step.harness.advance(Duration::from_secs(7)).unwrap();
-    push(&mut step, 0, Side::Left, RowChange::new(Some(with_value(100)), Some(with_value(101))));
-    assert_eq!(step.result(), [row(&[Some(101), Some(7)])]);
 
-    step.harness.advance(Duration::from_secs(11)).unwrap();
+    push(&mut step, 0, Side::Left, RowChange::new(Some(with_value(100)), Some(with_value(101))));
     push(&mut step, 0, Side::Left, RowChange::insert(with_value(200)));
-    assert!(step.result().contains(&row(&[Some(200), None])), "both are forgotten in the end");
+
+    assert_eq!(step.result(), sorted([vec![Some(100), Some(7)], vec![Some(200), None]]));
 }
