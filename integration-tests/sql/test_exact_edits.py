@@ -1,6 +1,6 @@
 """After an edit, each row that changes is right or NULL. Otherwise the edit is refused, and the message has the way out."""
 
-from engines import attempt, folder
+from engines import attempt, files, folder
 from test_changes import PAIRS, UPSERTS, WithTables
 from test_edits import run_until
 
@@ -74,6 +74,30 @@ class ExactEdits(WithTables):
         self.assertIn("its source of sum(count(*)) was level 2, level 4 and is level 3, level 4 now", refusal)
         self.upsert("s", (1, 5))
         run_until(self.tables + totals.format("max(n), sum(c)"), ["[0, 1, 3]"], f"--restore={stopped}")
+
+    def test_columns_of_unions_with_one_name_are_told_apart(self) -> None:
+        unions = ["SELECT v AS x, v AS y FROM s UNION ALL SELECT k, v FROM s", "SELECT v AS x, k AS y FROM s UNION ALL SELECT k, k FROM s"]
+        rows = " UNION ALL ".join(f"SELECT * FROM ({union}) u{number}" for number, union in enumerate(unions))
+        totals = "INSERT INTO o SELECT 0, {} FROM (" + rows + ") r"
+        self.upsert("s", (6, 1))
+        stopped = run_until(self.tables + totals.format("sum(x), max(y)"), ["[0, 86, 20]"])
+        self.assertIn("its source of sum(v or k) was the branches", self.refusal(totals.format("sum(y), max(x)"), stopped))
+
+    def test_a_union_of_windows_takes_a_further_branch(self) -> None:
+        columns = "v BIGINT, t AS TO_TIMESTAMP_LTZ(v, 0), WATERMARK FOR t AS t"
+        place = folder()
+        followed = files(place, "csv", ", 'source.monitor-interval' = '50 ms'")
+        tables = f"{PRINT} CREATE TABLE a ({columns}) {followed}"
+        branch = "SELECT v, window_start, window_end FROM TUMBLE(TABLE a, DESCRIPTOR(t), INTERVAL '10' SECOND)"
+
+        def script(branches: int) -> str:
+            rows = " UNION ALL ".join([branch] * branches)
+            return f"{tables} INSERT INTO o SELECT 0, count(*), max(v) FROM ({rows}) r GROUP BY window_start, window_end"
+
+        (place / "1").write_text("1\n11\n")
+        stopped = run_until(script(2), ["+I[0, 2, 1]"], "--parallelism=1")
+        (place / "2").write_text("21\n31\n")
+        run_until(script(3), ["+I[0, 3, 21]"], f"--restore={stopped}", "--parallelism=1")
 
     def test_state_that_is_left_behind_gets_a_warning(self) -> None:
         stopped = run_until(self.tables + TOTALS, ["+U[0, 2, 30]"])

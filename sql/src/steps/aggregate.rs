@@ -3,6 +3,7 @@
 use super::columns::{Id, among, arguments_of, ids_in, reference, references};
 use super::edits::{Memory, of_kind};
 use super::flow::{Compiled, Demand, Time, Wanted, position_or_push};
+use super::origins::level;
 use super::reader::Counting;
 use super::window::WindowsStep;
 use super::{Lasting, Planner, Relation, Step, Traits, columns::Role};
@@ -135,8 +136,8 @@ impl Planner<'_> {
 
         let result = self.add_column(label, result_type.clone(), Role::Plain);
         self.columns[result].is_sum = matches!(function, Aggregate::Sum | Aggregate::Average);
-        self.columns[result].levels = self.levels_of(&argument);
-        self.columns[result].levels.push(input.level + 1);
+        self.columns[result].origin = self.origin_of(&argument);
+        self.columns[result].origin.push(level(input.level + 1));
         let call = Call {
             function,
             column: None,

@@ -31,8 +31,8 @@ pub struct ColumnInfo {
     pub is_sum: bool,
     /// The first column of its step that has the same value, if that is another one.
     pub copy_of: Option<Id>,
-    /// The [levels](super::Traits::level) of the steps whose aggregates, ranks or windows it is made of.
-    pub levels: Vec<usize>,
+    /// What tells it from other values with its name. Checkpoints contain it.
+    pub origin: Vec<String>,
 }
 
 /// The meaning of a column for time.
@@ -84,7 +84,7 @@ impl Planner<'_> {
             source: None,
             is_sum: false,
             copy_of: None,
-            levels: Vec::new(),
+            origin: Vec::new(),
         });
         self.columns.len() - 1
     }
@@ -102,7 +102,7 @@ impl Planner<'_> {
                 role_after(self.role_of(value)),
             );
             self.columns[id].source = Some(value.clone());
-            self.columns[id].levels = self.levels_of(value);
+            self.columns[id].origin = self.origin_of(value);
             Ok(id)
         };
         let ids = values.iter().map(add).collect::<PlanResult<Vec<_>>>()?;

@@ -10,6 +10,11 @@ use datafusion_expr::Expr;
 use std::collections::BTreeMap;
 use tidegate::operator::StateParameters;
 
+/// Returns the origin of an aggregate, rank or window from the step of a [level](super::Traits::level).
+pub fn level(number: usize) -> String {
+    format!("level {number}")
+}
+
 impl Planner<'_> {
     /// Returns an expression with the original of each column, so that equal values have equal expressions.
     pub(super) fn in_originals(&self, value: &Expr) -> Expr {
@@ -35,17 +40,17 @@ impl Planner<'_> {
         }
     }
 
-    /// Returns the levels of the columns in a value, from left to right.
-    pub(super) fn levels_of(&self, value: &Expr) -> Vec<usize> {
-        let mut levels = Vec::new();
+    /// Returns the origins of the columns in a value, from left to right.
+    pub(super) fn origin_of(&self, value: &Expr) -> Vec<String> {
+        let mut origin = Vec::new();
         let visited = value.apply(|part| {
             if let Expr::Column(column) = part {
-                levels.extend(&self.columns[id_of(column)].levels);
+                origin.extend_from_slice(&self.columns[id_of(column)].origin);
             }
             Ok(TreeNodeRecursion::Continue)
         });
         visited.expect("the visitor doesn't fail");
-        levels
+        origin
     }
 
     /// Returns the parameters that refuse an edit after which a name among `values` means another value. `kind` tells the lists
@@ -58,17 +63,17 @@ impl Planner<'_> {
 
         let mut parameters = StateParameters::default();
         for (name, namesakes) in by_name {
-            let origin = self.describe_origin(&namesakes);
+            let origin = self.describe_namesakes(&namesakes);
             parameters = parameters.fixed(&format!("source of {kind}{name}"), origin);
         }
         parameters
     }
 
     /// Describes the values that have one name, in the order in which they get their slots. Checkpoints contain this text.
-    fn describe_origin(&self, namesakes: &[Expr]) -> String {
+    fn describe_namesakes(&self, namesakes: &[Expr]) -> String {
         // A copy shares the slot of its original.
         if namesakes.iter().all(|other| *other == namesakes[0]) {
-            return self.describe_levels(&namesakes[0]);
+            return self.describe_value(&namesakes[0]);
         }
 
         // A name also leaves out that a time is cut for its target.
@@ -78,14 +83,13 @@ impl Planner<'_> {
                 Some(TimeUnit::Millisecond) => " in milliseconds",
                 _ => "",
             };
-            self.describe_levels(value) + unit
+            self.describe_value(value) + unit
         };
         namesakes.iter().map(describe).collect::<Vec<_>>().join("; ")
     }
 
-    fn describe_levels(&self, value: &Expr) -> String {
-        let levels: Vec<String> =
-            self.levels_of(value).iter().map(|level| format!("level {level}")).collect();
-        if levels.is_empty() { "the input".to_owned() } else { levels.join(", ") }
+    fn describe_value(&self, value: &Expr) -> String {
+        let origin = self.origin_of(value);
+        if origin.is_empty() { "the input".to_owned() } else { origin.join(", ") }
     }
 }

@@ -3,6 +3,7 @@
 use super::columns::{Id, Role, among, reference};
 use super::edits::{Memory, of_kind};
 use super::flow::{Compiled, Demand, Time, Wanted, position_or_push};
+use super::origins::level;
 use super::reader::{Counting, Reader};
 use super::{Lasting, Planner, Relation, Step};
 use crate::operators::latest::{Duty, Latest};
@@ -195,7 +196,7 @@ impl Planner<'_> {
         }
 
         let rank = self.add_column("row_number()", DataType::Int64, Role::Plain);
-        self.columns[rank].levels = vec![input.traits.level + 1];
+        self.columns[rank].origin = vec![level(input.traits.level + 1)];
         let outputs = [&columns[..input.outputs.len()], &[rank]].concat();
         let mut traits =
             input.traits.of_results(matches!(timing, Timing::AtOnce { .. }) && !keeps_first);

@@ -50,22 +50,46 @@ impl Planner<'_> {
                 .map(|value| self.role_of(value))
                 .reduce(common_role)
                 .unwrap_or(Role::Plain);
-            let levels = values.clone().flat_map(|value| self.levels_of(value)).collect();
             definitions
                 .push(values.clone().map(|value| self.in_originals(value)).collect::<Vec<_>>());
-            let mut names: Vec<_> = values.map(|value| self.name_of(value)).collect();
+
+            // A further branch with the same value changes neither the name nor the origin.
+            let mut described: Vec<_> =
+                values.map(|value| (self.name_of(value), self.origin_of(value))).collect();
+            described.dedup();
+            let (mut names, origins): (Vec<_>, Vec<_>) = described.into_iter().unzip();
             names.dedup();
 
             let id = self.add_column(names.join(" or "), data_type, role);
-            self.columns[id].levels = levels;
+            self.columns[id].origin = origins.concat();
             ids.push(id);
         }
         self.find_copies(&ids, &definitions);
+        self.tell_namesakes_apart(&ids, &definitions);
 
         let traits = branches[1..]
             .iter()
             .fold(branches[0].traits.clone(), |all, branch| all.and(&branch.traits));
         Ok(Relation::new(self.uid("union"), Step::Union(branches, ids.clone()), &ids, traits))
+    }
+
+    /// Adds the name in each branch to the origins of different columns that look alike. In a union of unions, `v or w` may be
+    /// that in both branches, or `v` in one and `w` in the other.
+    fn tell_namesakes_apart(&mut self, ids: &[Id], definitions: &[Vec<Expr>]) {
+        let looks: Vec<_> = ids
+            .iter()
+            .map(|id| (self.columns[*id].name.clone(), self.columns[*id].origin.clone()))
+            .collect();
+
+        for (index, id) in ids.iter().enumerate() {
+            let is_namesake = |other: usize| {
+                looks[other] == looks[index] && definitions[other] != definitions[index]
+            };
+            if (0..ids.len()).any(is_namesake) {
+                let branches = format!("the branches ({})", self.names_of(&definitions[index]));
+                self.columns[*id].origin.push(branches);
+            }
+        }
     }
 
     pub(super) fn compile_union(

@@ -2,6 +2,7 @@
 
 use super::columns::{Id, Role, among, arguments_of, ids_in, millis_of, references, resolve};
 use super::flow::{Compiled, Demand, Time, Wanted};
+use super::origins::level;
 use super::{Planner, Relation, Step};
 use crate::calc::compile::position_of;
 use crate::functions::markers::WINDOW_BOUNDS;
@@ -101,7 +102,7 @@ impl Planner<'_> {
             )
         });
         for id in bounds {
-            self.columns[id].levels = vec![input.traits.level + 1];
+            self.columns[id].origin = vec![level(input.traits.level + 1)];
         }
 
         let outputs = [&columns[..], &bounds].concat();
