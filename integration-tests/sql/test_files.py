@@ -89,10 +89,18 @@ class Files(unittest.TestCase):
         for columns, text in [
             ("`a,1` INT, `b|2` INT", '"a,1","b|2"\n1,2\n'),
             ("a INT, b INT", "B;A\n2;1\n"),
+            ("a INT, b INT", "sep=:\nb:a\n2:1\n"),
+            ('`size 5"` INT, b INT', '"size 5""",b\n1,2\n'),
             ('`5" size` INT, b INT', '5" size,b\n1,2\n'),
         ]:
             table = f"CREATE TABLE x ({columns}) {files(saved(text, 'rows.csv'), 'csv')}"
             self.assertEqual(answer(table + "SELECT * FROM x"), counted([[1, 2]]))
+
+    def test_a_first_row_with_empty_fields_is_no_header(self) -> None:
+        place = folder()
+        (place / "1").write_text("\t\tname\n1\t2\ty\n")
+        tabs = files(place, "csv", ", 'csv.field-delimiter' = '\t'")
+        self.assertEqual(answer(f"CREATE TABLE e (id INT, n INT, name STRING) {tabs} SELECT count(*) FROM e"), counted([[2]]))
 
     def test_a_required_column_comes_back(self) -> None:
         for file_format in ("csv", "json", "avro", "parquet"):

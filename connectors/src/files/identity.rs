@@ -187,7 +187,8 @@ impl Head {
 
         // The header doesn't count: otherwise one subtask would read all files with the same columns.
         if options.has_header {
-            let end = header::find(records, options, 1).map_or(records.len(), |found| found.end);
+            let end =
+                header::find(records, options, 1, &[]).map_or(records.len(), |found| found.end);
             if end < records.len()
                 || line_end.find_last(records).is_some_and(|at| at + 1 == records.len())
             {

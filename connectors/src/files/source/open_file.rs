@@ -412,7 +412,7 @@ impl OpenFile {
         if self.line == 1 {
             self.declaration = header::declaration(lines, self.options);
         }
-        if header::find(lines, self.options, self.line).is_some() {
+        if header::find(lines, self.options, self.line, &self.declaration).is_some() {
             return false;
         }
 
@@ -480,8 +480,9 @@ impl OpenFile {
 
     /// Reads the header from the buffer, and returns its end.
     fn read_header(&mut self, start: usize, end: usize) -> usize {
-        let header = header::find(&self.buffer[start..end], self.options, self.line)
-            .map_or(start..end, |found| start + found.start..start + found.end);
+        let header =
+            header::find(&self.buffer[start..end], self.options, self.line, &self.declaration)
+                .map_or(start..end, |found| start + found.start..start + found.end);
         let names = [&self.declaration, trimmed(&self.buffer[header.clone()])].concat();
 
         let mark = FileMark::new(&self.path, names, false, self.number)

@@ -86,7 +86,7 @@ fn read_header(split: &Split, options: ReadOptions) -> io::Result<(Vec<u8>, u64)
         }
     }
 
-    if !header::is_header(&bytes, options) {
+    if !header::is_header(&bytes, options, &header) {
         return Ok((header, above));
     }
     header.extend(trimmed(bytes.strip_prefix(BOM).unwrap_or(&bytes)));

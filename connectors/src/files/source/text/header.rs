@@ -6,14 +6,19 @@ use crate::files::source::read_options::ReadOptions;
 use std::ops::Range;
 
 /// Returns the beginning and end of the header in `bytes`, which begin with line `line` of a file. Returns `None` if all
-/// lines are above the header. A format without headers has an empty one.
-pub(crate) fn find(bytes: &[u8], options: ReadOptions, mut line: u64) -> Option<Range<usize>> {
+/// lines are above the header. A format without headers has an empty one. `declared` is the file's [`declaration`].
+pub(crate) fn find(
+    bytes: &[u8],
+    options: ReadOptions,
+    mut line: u64,
+    declared: &[u8],
+) -> Option<Range<usize>> {
     let mut begin = 0;
     while begin < bytes.len() {
         let rest = &bytes[begin..];
         let end = options.rules.line_end.find(rest).map_or(rest.len(), |at| at + 1);
         if !is_above(&rest[..end], options, line) {
-            let has_header = is_header(&rest[..end], options);
+            let has_header = is_header(&rest[..end], options, declared);
             let length = if has_header { Cutter::first_end(options.rules, rest) } else { 0 };
             return Some(begin..begin + length);
         }
@@ -25,7 +30,7 @@ pub(crate) fn find(bytes: &[u8], options: ReadOptions, mut line: u64) -> Option<
 }
 
 /// Returns `true` if the first line that is not [above](is_above) the header is one.
-pub(crate) fn is_header(line: &[u8], options: ReadOptions) -> bool {
+pub(crate) fn is_header(line: &[u8], options: ReadOptions, declared: &[u8]) -> bool {
     let Some(columns) = options.optional_header else {
         return options.has_header;
     };
@@ -35,9 +40,10 @@ pub(crate) fn is_header(line: &[u8], options: ReadOptions) -> bool {
         Framing::Quoted { delimiter } => delimiter,
         _ => b',',
     };
-    [delimiter, b',', b';', b'\t', b'|']
-        .into_iter()
-        .any(|delimiter| names_columns(line.trim(), delimiter, columns))
+    let line = line.trim_end_matches(['\r', '\n']);
+    let (declared, _) = split_declaration(declared);
+    let mut delimiters = declared.into_iter().chain([delimiter, b',', b';', b'\t', b'|']);
+    delimiters.any(|delimiter| names_columns(line, delimiter, columns))
 }
 
 /// Returns `true` if the fields of a line name most of the columns, or nothing else.
@@ -46,12 +52,18 @@ fn names_columns(line: &str, delimiter: u8, columns: &[&str]) -> bool {
     let dialect = Dialect::new(delimiter);
     let without_quoting = |_| Dialect { has_quoting: false, ..dialect }.fields_of(line);
     let fields = dialect.fields_of(line).or_else(without_quoting).unwrap_or_default();
-    let names: Vec<&str> =
-        fields.iter().map(|field| field.trim().trim_matches('"').trim()).collect();
 
-    let is_named = |column: &&&str| names.iter().any(|name| name.eq_ignore_ascii_case(column));
+    // Quotes may be left after a space, or be part of the name.
+    let names = |field: &str, column: &str| {
+        let spellings = [field.trim(), field.trim().trim_matches('"').trim()];
+        spellings.iter().any(|name| name.eq_ignore_ascii_case(column))
+    };
+    let is_named = |column: &&&str| fields.iter().any(|field| names(field, column));
     let named = columns.iter().filter(is_named).count();
-    2 * named > columns.len() || named == names.len()
+
+    // Tabs around the only field are rather the delimiters of empty ones.
+    let has_empty_fields = fields.len() == 1 && line.contains('\t');
+    2 * named > columns.len() || named == fields.len() && !has_empty_fields
 }
 
 /// Returns how to cut the records of a file with this header.
