@@ -40,6 +40,8 @@ struct Rule {
 #[derive(Default)]
 struct State {
     objects: BTreeMap<String, Vec<u8>>,
+    /// The parts of each unfinished upload, by their numbers.
+    uploads: BTreeMap<String, BTreeMap<usize, Vec<u8>>>,
     rules: Vec<Rule>,
     requests: Vec<String>,
     /// The bytes of each object that were sent to clients.
@@ -84,6 +86,15 @@ struct Request {
     /// With names in lower case.
     headers: BTreeMap<String, String>,
     body: Vec<u8>,
+}
+
+impl Request {
+    /// Returns a parameter of the query. One without a value is empty.
+    fn parameter(&self, name: &str) -> Option<&str> {
+        let mut pairs =
+            self.query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+        pairs.find(|(found, _)| *found == name).map(|(_, value)| value)
+    }
 }
 
 struct Response {
@@ -306,6 +317,10 @@ fn decode(text: &str) -> String {
 }
 
 fn execute(request: &Request, state: &mut State, overwrites: bool) -> Response {
+    if request.parameter("uploads").or(request.parameter("uploadId")).is_some() {
+        return upload_in_parts(request, state);
+    }
+
     let State { objects, date, received, .. } = state;
     let answer = |status, headers: String, body: Vec<u8>| Response { status, headers, body };
     let found = objects.get(&request.path);
@@ -372,6 +387,31 @@ fn execute(request: &Request, state: &mut State, overwrites: bool) -> Response {
     }
 }
 
+/// Begins, continues, completes or aborts a multipart upload. An object has one at a time.
+fn upload_in_parts(request: &Request, state: &mut State) -> Response {
+    let mut parts = state.uploads.remove(&request.path).unwrap_or_default();
+    let number = request.parameter("partNumber").and_then(|number| number.parse().ok());
+
+    let body = match (request.method.as_str(), number) {
+        ("POST", _) if request.parameter("uploads").is_some() => {
+            "<InitiateMultipartUploadResult><UploadId>1</UploadId></InitiateMultipartUploadResult>"
+        }
+        ("PUT", Some(number)) => {
+            state.received += request.body.len();
+            parts.insert(number, request.body.clone());
+            state.uploads.insert(request.path.clone(), parts);
+            ""
+        }
+        ("POST", _) => {
+            let parts: Vec<_> = parts.into_values().collect();
+            state.objects.insert(request.path.clone(), parts.concat());
+            "<CompleteMultipartUploadResult><ETag>same</ETag></CompleteMultipartUploadResult>"
+        }
+        _ => "",
+    };
+    Response { status: 200, headers: "ETag: \"same\"\r\n".to_owned(), body: body.into() }
+}
+
 /// Returns the answer of a metadata service, whose credentials are all called `machine`.
 fn metadata(path: &str) -> &'static str {
     if path.ends_with("/token") {
@@ -385,8 +425,7 @@ fn metadata(path: &str) -> &'static str {
 
 fn list(request: &Request, objects: &BTreeMap<String, Vec<u8>>, date: Option<&str>) -> Vec<u8> {
     let date = date.unwrap_or("2100-01-01T00:00:00Z");
-    let prefix = request.query.split('&').find_map(|parameter| parameter.strip_prefix("prefix="));
-    let prefix = decode(prefix.unwrap_or_default());
+    let prefix = decode(request.parameter("prefix").unwrap_or_default());
 
     let mut text = "<ListBucketResult>".to_owned();
     for (path, object) in objects.iter().filter(|(path, _)| path.starts_with(&prefix)) {
