@@ -1,8 +1,6 @@
 //! SQL as a part of a job in Rust.
 
 mod function;
-#[cfg(test)]
-mod pairs;
 mod records;
 #[cfg(test)]
 mod tests;

@@ -1,5 +1,7 @@
 //! The changes of a query, as a job in Rust gets them.
 
+mod pairs;
+
 use super::*;
 use serde::{Deserialize, Serialize};
 use tidegate::window::sum;

@@ -31,7 +31,7 @@ pub struct ColumnInfo {
     pub is_sum: bool,
     /// The first column of its step that has the same value, if that is another one.
     pub copy_of: Option<Id>,
-    /// What tells it from other values with its name. Checkpoints contain it.
+    /// The facts that tell it from other values with its name. Checkpoints contain them.
     pub origin: Vec<String>,
 }
 

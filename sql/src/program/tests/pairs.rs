@@ -1,6 +1,6 @@
 //! SQL has its own joins, top N and aggregates, because they store other state. Each must agree with the engine's on one input.
 
-use super::Sql;
+use crate::Sql;
 use proptest::prelude::*;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
