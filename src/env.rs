@@ -28,7 +28,7 @@ use tidegate_engine::job::{GraphBuilder, GraphError, GraphRef, Job};
 use tidegate_engine::source::{Source, SourceGate};
 
 /// Environment variable with the name of the job, which overrides the one in the program. `tidegate run --name` sets it.
-pub const JOB_NAME_VARIABLE: &str = "TIDEGATE_JOB_NAME";
+pub const JOB_NAME_VARIABLE: &str = tidegate_actors::cluster_client::JOB_NAME_VARIABLE;
 
 /// Environment variable with the id of the job that the program submits. `tidegate run` sets it to find out whether that
 /// happened.

@@ -39,6 +39,13 @@ groups:
         annotations:
           summary: "'{{ $labels.vertex }}' of job {{ $labels.job_name }} leaves out more than a tenth of its records as late"
           description: Its dashboard shows where event time is, and how to set it back.
+      - alert: TidegateRecordsAreRejected
+        expr: max by (job_name, vertex) (avg_over_time(tidegate_vertex_rejected_ratio[5m])) > 0.1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "'{{ $labels.vertex }}' of job {{ $labels.job_name }} rejects {{ $value | humanizePercentage }} of its records"
+          description: Its dashboard lists the dead letters by reason.
       - alert: TidegateCheckpointsFail
         expr: increase(tidegate_job_checkpoints_failed_total[10m]) >= 3
         labels: { severity: critical }

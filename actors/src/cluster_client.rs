@@ -53,5 +53,8 @@ pub const SETTINGS_VARIABLE: &str = "TIDEGATE_SETTINGS";
 /// Environment variable with the region in which a submitted job runs. `tidegate run --region` sets it.
 pub const JOB_REGION_VARIABLE: &str = "TIDEGATE_JOB_REGION";
 
+/// The environment variable that replaces the name which a program gives its job.
+pub const JOB_NAME_VARIABLE: &str = "TIDEGATE_JOB_NAME";
+
 /// The URL of a cluster on this machine.
 pub const DEFAULT_URL: &str = "http://127.0.0.1:8081";

@@ -15,6 +15,10 @@
 //! | `.../events` | the events after number `after` |
 //! | `.../checkpoints` | the latest checkpoints with the times of each subtask |
 //! | `.../edges/{edge}/records` | a sample of the records on the edge, and its most frequent keys |
+//! | `.../vertices/{vertex}/records` | the latest records of its sources and sinks |
+//! | `.../dead-letters`, `.../dead-letters/retry` | the rejected records by reason; a POST retries those that wait in a folder |
+//! | `.../metrics` | the names of all metrics, with the values of those in `get` |
+//! | `.../scripts` | the SQL that defines the job |
 //! | `.../state`, `.../state/{uid}/{name}` | all states; the entries of a `key` in one of them, or any `limit` entries |
 //! | `.../observe` | the raw counters of all subtasks |
 //! | `/tidegate/v1/internal/masters/{job}/checkpoints/{id}` | on a cluster, a checkpoint for another region |
@@ -25,22 +29,29 @@
 //! token, which each request for data must send. The socket is bound before the job starts, so the job fails
 //! immediately if its port is in use.
 
+mod chart;
 mod dashboard;
+mod dead_letters;
 mod export;
 mod guard;
 mod head;
 mod job;
+pub mod options;
 mod page;
+mod records;
 mod routes;
 mod state;
 mod subtasks;
 
+pub use crate::monitoring::edge_samples::{KeyShare, RecordSample};
 pub use crate::monitoring::job_report::{JobDescription, JobEdge, JobEntry};
+pub use chart::{ChartMetric, MetricSpread};
 pub use dashboard::Dashboard;
+pub use dead_letters::{DeadLetterReport, FolderLetters, OperatorLetters, Retried};
 pub use guard::{ForeignPage, has_token, header_text};
 pub use head::end_stream_of_head;
 pub use page::{is_page, routes as page_routes};
-pub use routes::{KeyShare, RecordSample};
+pub use records::OperatorRecords;
 pub use state::{StateDescription, StateEntries};
 pub use subtasks::{ChosenSubtasks, SubtaskSpread};
 
@@ -168,8 +179,15 @@ impl HttpSocket {
 
     /// Serves requests on one thread until the returned server is stopped. Must be called within an actix system.
     pub fn serve(self, telemetry: Telemetry) -> io::Result<Server> {
+        let mut dashboard = Dashboard::new(telemetry);
+        dashboard.access.retry = true;
+        self.serve_dashboard(dashboard)
+    }
+
+    /// Serves a dashboard, which changes nothing unless it was allowed to.
+    pub(crate) fn serve_dashboard(self, dashboard: Dashboard) -> io::Result<Server> {
         let guard = Guard::new(self.address, &self.settings);
-        let dashboard = Dashboard::new(telemetry).show_records(self.settings.show_records);
+        let dashboard = dashboard.show_records(self.settings.show_records);
         let app = move || {
             let checked = guard.clone();
             App::new()

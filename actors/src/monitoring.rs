@@ -1,5 +1,6 @@
 //! Metrics, events and traces of a running job.
 
+pub(crate) mod edge_samples;
 pub mod figures;
 pub mod flink_metrics;
 mod inputs;
@@ -7,6 +8,7 @@ pub(crate) mod job_report;
 pub(crate) mod job_stats;
 pub mod journal;
 pub mod live_board;
+mod own_times;
 pub mod pace;
 pub mod progress;
 pub(crate) mod ranges;

@@ -9,6 +9,7 @@
 //! it needs, for the autoscaler.
 
 mod arrivals;
+mod backlog;
 mod controller;
 mod diagnosis;
 mod failures;
@@ -17,10 +18,12 @@ mod late;
 mod load;
 mod monitor;
 mod reason;
+mod rejections;
 mod topology;
 
 pub(crate) use arrivals::Arrivals;
 pub use arrivals::Bursts;
+pub(crate) use backlog::BacklogWatch;
 pub use controller::{BackPressureController, PressureBoard};
 pub(crate) use diagnosis::diagnose_with_obstacle;
 pub use diagnosis::{Interval, blame_stage, diagnose};
@@ -30,6 +33,7 @@ pub(crate) use late::LateWatch;
 pub use load::{JobLoad, PartitionLimit, measure_load};
 pub use monitor::{Decision, Measured, PressureMonitor, Tick};
 pub use reason::{Bottleneck, Diagnosis, SteadyDiagnosis};
+pub(crate) use rejections::RejectionWatch;
 pub use topology::JobTopology;
 
 use std::time::Duration;

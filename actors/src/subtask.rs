@@ -40,7 +40,7 @@ use tidegate_engine::graph::TaskId;
 use tidegate_engine::job::Job;
 use tidegate_engine::memory::MemoryManager;
 use tidegate_engine::metrics::MetricRegistry;
-use tidegate_engine::observe::{JobStats, SubtaskStats};
+use tidegate_engine::observe::{JobStats, SubtaskStats, VertexTimer};
 use tidegate_engine::state::StateBackend;
 use tidegate_engine::task::{Next, Subtask};
 use tidegate_engine::time::Timestamp;
@@ -90,6 +90,7 @@ pub struct SubtaskActor {
     outbox: ActorOutbox,
     exit: ExitGuard,
     stats: Vec<Arc<SubtaskStats>>,
+    vertex_timer: VertexTimer,
     /// `true` once all actors of the job exist.
     started: bool,
     scheduled: bool,
@@ -126,13 +127,9 @@ impl SubtaskActor {
     /// Creates the actor of subtask `number` of `task`.
     pub fn new(shared: Shared, task: TaskId, number: u32) -> Self {
         let job = &shared.job;
-        let stats = job
-            .vertices
-            .iter()
-            .enumerate()
-            .filter(|(_, vertex)| vertex.task == task)
-            .map(|(id, _)| shared.stats.subtask(id as u32, number))
-            .collect();
+        let vertices =
+            (0..).zip(&job.vertices).filter(|(_, vertex)| vertex.task == task).map(|(id, _)| id);
+        let stats = vertices.clone().map(|id| shared.stats.subtask(id, number)).collect();
         let reports = shared.reports.clone();
 
         SubtaskActor {
@@ -140,6 +137,7 @@ impl SubtaskActor {
             outbox: ActorOutbox::new(job, shared.directory.clone(), shared.network.clone()),
             exit: ExitGuard { reports, task: task.0, subtask: number, status: None },
             stats,
+            vertex_timer: VertexTimer::new(vertices),
             started: false,
             scheduled: false,
             timer: None,
@@ -162,6 +160,7 @@ impl SubtaskActor {
         build.memory = self.shared.memory.clone();
         build.buffer_bytes = self.shared.process.buffer_bytes(job);
         build.stages = self.shared.stages.clone();
+        build.timer = self.vertex_timer.clone();
         build.begun = self.shared.begun.clone();
         let participant = self.create_participant();
         build.participant = participant.clone();
@@ -281,6 +280,7 @@ impl SubtaskActor {
             return;
         };
         subtask.allow(allowance);
+        self.vertex_timer.begin_step();
         let next = catch(|| {
             let next = subtask.step_at(now, self.shared.clock.monotonic(), &mut self.outbox)?;
             // `Outbox::send` returns no error, so the border keeps it until the step is over.
@@ -317,7 +317,8 @@ impl SubtaskActor {
         };
 
         let limit = Duration::from_micros(self.shared.job.settings.slice_micros);
-        subtask.fit_step(took, limit);
+        let overhead = self.vertex_timer.end_step(took, &self.shared.stats.probes);
+        subtask.fit_step(took - overhead, limit);
 
         let queued = subtask.queued() as u64;
         let busy = took.as_nanos() as u64;

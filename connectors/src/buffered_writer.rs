@@ -15,6 +15,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use tidegate_engine::checkpoint::CheckpointId;
 use tidegate_engine::error::Result;
+use tidegate_engine::observe::RecordTap;
 use tidegate_engine::sink::{SinkWriter, TwoPhaseCommit};
 use tidegate_engine::time::Timestamp;
 
@@ -43,6 +44,22 @@ pub trait FillBuffer<T, I = u8>: 'static {
 pub struct ThreadBuffer<I = u8> {
     pub(crate) items: Vec<I>,
     pub(crate) thread: WriterThread<I>,
+    tap: RecordTap,
+}
+
+impl ThreadBuffer {
+    /// Appends one record with `encode`, and offers its bytes to the dashboard.
+    #[inline]
+    pub(crate) fn append<R>(&mut self, encode: impl FnOnce(&mut Vec<u8>) -> R) -> R {
+        let start = self.items.len();
+        let result = encode(&mut self.items);
+
+        // A format that gathers blocks appends nothing for most records.
+        if self.items.len() > start {
+            self.tap.offer_bytes(&self.items[start..]);
+        }
+        result
+    }
 }
 
 impl<I: Send + 'static> ThreadBuffer<I> {
@@ -88,8 +105,14 @@ impl<F, I> BufferedWriter<F, I> {
             _interrupt: None,
             written: 0,
             limit: RecordLimit::new(u64::MAX),
-            buffer: ThreadBuffer { items: Vec::new(), thread },
+            buffer: ThreadBuffer { items: Vec::new(), thread, tap: RecordTap::default() },
         }
+    }
+
+    /// Shows some of the records that [`ThreadBuffer::append`] encodes.
+    pub(crate) fn with_tap(mut self, tap: RecordTap) -> Self {
+        self.buffer.tap = tap;
+        self
     }
 
     /// Lets the output take part in two-phase commits. `at_barrier` runs before the thread prepares a commit.

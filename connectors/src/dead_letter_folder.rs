@@ -12,6 +12,7 @@ mod marks;
 mod returned;
 mod sink;
 mod stored;
+mod waiting;
 
 pub use marks::{Marks, State};
 pub use stored::{StoredLetter, StoredLetters};
@@ -19,7 +20,9 @@ pub use stored::{StoredLetter, StoredLetters};
 #[doc(hidden)]
 pub use self::returned::Returned;
 use self::sink::LetterSink;
+use self::waiting::WaitingLetters;
 use std::path::PathBuf;
+use std::sync::Arc;
 use tidegate_engine::api::{Chained, DataStream, Upstream};
 use tidegate_engine::channel::Record;
 use tidegate_engine::location::without_file_scheme;
@@ -135,6 +138,8 @@ impl DeadLetterFolder {
         let (stream, letters) = operators(stream, &tag).side_output(&tag);
         let sink = LetterSink::new(&self.path, self.is_in_all_regions);
         letters.sink("dead letters", sink);
-        stream
+
+        let store = Arc::new(WaitingLetters::new(self.path.clone()));
+        stream.edit_views(|views, _| views.letters.push(store))
     }
 }

@@ -12,6 +12,7 @@ use crate::letter_line::{LetterLine, RawRecord};
 use crate::writer_thread::{BlockingWriter, WriterThread};
 use skipped::SkippedInput;
 pub(crate) use skipped::SkippedInputs;
+use std::cell::LazyCell;
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
@@ -19,6 +20,7 @@ use std::sync::{Arc, Weak};
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::location::{local_path, without_file_scheme};
+use tidegate_engine::observe::RejectionLog;
 use tidegate_engine::sync::Mutex;
 use tidegate_engine::waker::Waker;
 
@@ -238,6 +240,7 @@ pub(crate) struct BadRecords {
     policy: OnError,
     appender: Option<Arc<Appender>>,
     count: u64,
+    log: RejectionLog,
     /// The number of the flush that the latest checkpoint waits for.
     flush: u64,
     /// `None` if the log doesn't mention skipped records.
@@ -259,10 +262,11 @@ impl OnError {
 
     /// Opens the policy of a source. A trial run only counts its dead letters, as the real run writes the same ones.
     pub(crate) fn open_in(&self, context: &OpenContext<'_>) -> Result<BadRecords> {
-        match self {
-            OnError::DeadLetter(_) if context.is_rehearsal() => OnError::Skip.open(context.name()),
-            policy => policy.open(context.name()),
-        }
+        let policy = match self {
+            OnError::DeadLetter(_) if context.is_rehearsal() => &OnError::Skip,
+            policy => policy,
+        };
+        Ok(BadRecords { log: context.rejection_log(), ..policy.open(context.name())? })
     }
 
     /// Opens the policy for one subtask of a source.
@@ -276,6 +280,7 @@ impl OnError {
             policy: self.clone(),
             appender,
             count: 0,
+            log: RejectionLog::default(),
             flush: 0,
             inputs: Some(SkippedInputs::default()),
             input: format!("'{source}'"),
@@ -348,13 +353,15 @@ impl BadRecords {
         }
 
         self.count += 1;
+        let record = record();
+        let position = LazyCell::new(position);
+        self.log.add(reason, record.value, || Some(position.clone()));
+
         let Some(appender) = &self.appender else {
-            self.skip(reason, position);
+            self.skip(reason, || position.clone());
             return Ok(());
         };
 
-        let record = record();
-        let position = position();
         let letter = LetterLine::new(&self.source, &position, reason, &record);
         appender.append(&letter)
     }

@@ -7,6 +7,7 @@ pub mod client;
 mod client_errors;
 mod names;
 mod outage;
+mod sample;
 pub mod sink;
 pub mod source;
 

@@ -204,6 +204,7 @@ impl<T: Serialize + DeserializeOwned> PostgresSink<T> {
 
         let mut rows = Rows::<R>::new(self.target()?, begun.unwrap_or_default(), connection);
         rows.encode = encode;
+        rows.tap = context.record_tap();
         rows.selected = self.columns.is_some();
         rows.json = columns::json_fields_of::<T>();
         rows.checkpointed = context.checkpointed();

@@ -78,7 +78,7 @@ impl<T: 'static> Sink<T> for Print<T> {
         // A full pipe blocks this thread until its reader continues, and the job must still be able to end.
         let thread = WriterThread::start(Stdout(io::stdout()), context.waker())?.detached();
         let lines = PrintedLines { show: self.show, prefix };
-        Ok(BufferedWriter::new(lines, thread))
+        Ok(BufferedWriter::new(lines, thread).with_tap(context.record_tap()))
     }
 }
 
@@ -115,7 +115,8 @@ impl<T: 'static> FillBuffer<T> for PrintedLines<T> {
 
     fn write(&mut self, record: T, buffer: &mut ThreadBuffer) -> Result {
         let show = fmt::from_fn(|f| (self.show)(&record, f));
-        writeln!(buffer.items, "{}{show}", self.prefix)
+        buffer
+            .append(|bytes| writeln!(bytes, "{}{show}", self.prefix))
             .map_err(|error| Error::user(format_args!("a record can't be printed: {error}")))
     }
 }

@@ -23,6 +23,7 @@ mod process;
 mod results;
 mod same_window;
 mod sealed;
+mod shown;
 mod sides;
 mod sinks;
 mod split;

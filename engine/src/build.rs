@@ -15,10 +15,12 @@ use crate::clock::Clock;
 use crate::error::{Error, Result};
 use crate::exchange::{ChannelStateDescriptor, EdgeParallelism, Ends, StreamPartitioner};
 use crate::flow::StageControl;
-use crate::graph::{JobGraph, OperatorId, TaskId, VertexId, has_old_rows};
+use crate::graph::{JobGraph, OperatorId, SINK_KIND, TaskId, VertexId, has_old_rows};
 use crate::memory::MemoryManager;
 use crate::metrics::{MetricGroup, MetricRegistry};
-use crate::observe::{EdgeMeter, JobStats, SubtaskStats, VertexMeter};
+use crate::observe::{
+    EdgeMeter, JobStats, RecordTap, RejectionLog, SubtaskStats, VertexMeter, VertexTimer,
+};
 use crate::origin::RecordOrigin;
 use crate::side::{SideBuffer, SideOutput};
 use crate::splits::{CurrentSplit, SplitTracker};
@@ -60,6 +62,8 @@ pub struct BuildContext {
     pub stages: StageControl,
     /// The origin of the record that the chain is processing.
     pub origin: RecordOrigin,
+    /// Divides the time of the subtask among its vertices.
+    pub timer: VertexTimer,
     /// The task that is built. Its chain may have vertices of other tasks, which are absent then.
     pub(crate) task: Option<TaskId>,
     key_groups: OnceCell<KeyGroups>,
@@ -106,6 +110,7 @@ impl BuildContext {
             begun: Arc::default(),
             stages: StageControl::default(),
             origin: RecordOrigin::default(),
+            timer: VertexTimer::default(),
             task: None,
             key_groups: OnceCell::new(),
             sides: RefCell::default(),
@@ -187,7 +192,7 @@ impl BuildContext {
         let size = size_of::<T>();
         (
             EdgeMeter::new(stats(from), self.stats.edge(edge.0, self.me), size),
-            VertexMeter::new(stats(to), size),
+            VertexMeter::new(stats(to), size).timed_as(to.0, self.timer.clone()),
         )
     }
 
@@ -447,6 +452,21 @@ impl OpenContext<'_> {
     /// Returns the subtask's live statistics.
     pub fn stats(&self) -> Arc<SubtaskStats> {
         self.build.stats_of(self.operator)
+    }
+
+    /// Returns the tap through which the dashboard shows some records of this source, sink or operator.
+    pub fn record_tap(&self) -> RecordTap {
+        RecordTap::new(self.build.stats.probes.of(self.operator.0), self.build.me)
+    }
+
+    /// Returns the log of the reasons for which it rejects records.
+    #[doc(hidden)]
+    pub fn rejection_log(&self) -> RejectionLog {
+        RejectionLog(self.build.stats.probes.of(self.operator.0))
+    }
+
+    pub(crate) fn is_of_sink(&self) -> bool {
+        self.build.job.operators[self.operator.0 as usize].kind == SINK_KIND
     }
 
     /// Returns the group for user metrics, labelled with the job, the vertex, the subtask and the operator:

@@ -53,6 +53,12 @@ impl Clock {
     }
 }
 
+/// Returns the nanoseconds since its first call. It only measures the cost of code, so no result may depend on it.
+pub(crate) fn precise_nanos() -> u64 {
+    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+    START.elapsed().as_nanos() as u64
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

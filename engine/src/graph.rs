@@ -83,6 +83,9 @@ pub struct OperatorInfo {
     pub kind: String,
     /// The vertex that contains it.
     pub vertex: VertexId,
+    /// `true` if the user didn't write it, and need not know of it.
+    #[serde(default)]
+    pub is_hidden: bool,
 }
 
 impl OperatorInfo {
@@ -331,14 +334,18 @@ impl JobGraph {
             .map(|(index, _)| EdgeId(index as u32))
     }
 
+    /// Returns the operators of a vertex that users see. If all are hidden, that is the first one.
+    fn shown_operators(&self, vertex: VertexId) -> Vec<&OperatorInfo> {
+        let ids = &self.vertices[vertex.0 as usize].operators;
+        let all = ids.iter().map(|operator| &self.operators[operator.0 as usize]);
+        let shown: Vec<_> = all.clone().filter(|operator| !operator.is_hidden).collect();
+        if shown.is_empty() { all.take(1).collect() } else { shown }
+    }
+
     /// Returns the name of a vertex: the names of its operators.
     pub fn vertex_name(&self, vertex: VertexId) -> String {
-        self.vertices[vertex.0 as usize]
-            .operators
-            .iter()
-            .map(|operator| self.operators[operator.0 as usize].name.as_str())
-            .collect::<Vec<_>>()
-            .join(" -> ")
+        let shown = self.shown_operators(vertex);
+        shown.iter().map(|operator| operator.name.as_str()).collect::<Vec<_>>().join(" -> ")
     }
 
     /// Returns the name of a task: the names of all operators that share its actor.

@@ -5,8 +5,10 @@
 
 mod builder;
 mod resumption;
+mod views;
 
 pub use builder::{GraphBuilder, GraphRef};
+pub use views::{LetterChoice, LetterStore, StateView, Views};
 
 use crate::build::{Begun, BuildContext};
 use crate::channel::{EdgeId, Wire};
@@ -55,6 +57,7 @@ pub struct Job {
     bound: Vec<(OperatorId, RegionBound)>,
     has_exclusive_source: bool,
     resumption: Resumption,
+    views: Arc<Views>,
 }
 
 impl Deref for Job {
@@ -69,6 +72,12 @@ impl Job {
     /// Returns the graph.
     pub fn graph(&self) -> &Arc<JobGraph> {
         &self.graph
+    }
+
+    /// Returns the knowledge with which a dashboard shows the job.
+    #[doc(hidden)]
+    pub fn views(&self) -> &Views {
+        &self.views
     }
 
     /// Builds the chain of one subtask of a task.

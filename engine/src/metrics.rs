@@ -29,7 +29,7 @@ pub use help::built_in_metrics;
 pub use histogram::{Histogram, HistogramSnapshot};
 pub use job::subtask_samples;
 pub use meter::Meter;
-pub use prometheus::{render_prometheus, render_prometheus_as};
+pub use prometheus::{name_and_help, render_prometheus, render_prometheus_as};
 pub use value::{Counter, Gauge};
 
 use serde::{Deserialize, Serialize};

@@ -4,18 +4,29 @@
 //! Reports, the progress line and the metrics endpoint all read the same [`SubtaskStats`].
 
 mod edges;
+mod meters;
 mod obstacle;
+mod probes;
+mod rejections;
 mod splits;
+mod tap;
+mod text;
+mod vertex_timer;
 
-pub use edges::{EdgeSnapshot, EdgeStats, SampledRecord, Sampling};
+pub use edges::{EdgeSnapshot, EdgeStats, RecordView, SampledRecord, Sampling};
+pub use meters::{EdgeMeter, VertexMeter};
 pub use obstacle::{BlockedBy, Obstacle};
+pub use probes::{Findings, ProbeReport, Probes, SeenRecord};
+pub use rejections::{RejectedRecord, RejectionReason, Rejections, pattern_of};
 pub use splits::{SplitBoard, SplitSnapshot};
+pub use tap::{RecordTap, RejectionLog};
+pub use text::{text_of, text_of_bytes};
+pub use vertex_timer::VertexTimer;
 
 use crate::alignment::AlignmentBoard;
 use crate::time::Timestamp;
 use obstacle::ObstacleCell;
 use serde::{Deserialize, Serialize};
-use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -194,83 +205,6 @@ impl SubtaskStats {
     }
 }
 
-/// Publishes the input of a vertex.
-#[derive(Clone, Debug)]
-pub struct VertexMeter {
-    stats: Arc<SubtaskStats>,
-    record_bytes: u64,
-}
-
-impl VertexMeter {
-    /// Creates a meter that writes to `stats`, for records of `record_bytes`.
-    pub fn new(stats: Arc<SubtaskStats>, record_bytes: usize) -> Self {
-        VertexMeter { stats, record_bytes: record_bytes as u64 }
-    }
-
-    /// Publishes the totals so far.
-    pub fn publish(&self, records: u64, watermark: Timestamp) {
-        self.stats.records_in.store(records, Relaxed);
-        self.stats.bytes_in.store(records * self.record_bytes, Relaxed);
-        self.stats.watermark.set(watermark);
-    }
-}
-
-/// Publishes the output of a vertex over one edge.
-#[derive(Clone, Debug)]
-pub struct EdgeMeter {
-    stats: Arc<SubtaskStats>,
-    edge: Arc<EdgeStats>,
-    record_bytes: u64,
-    published: Cell<u64>,
-    /// This edge's share of the vertex's credits.
-    credits: Cell<u64>,
-    buffered: Cell<u64>,
-}
-
-impl EdgeMeter {
-    /// Creates a meter that writes to `stats` and `edge`, for records of `record_bytes`.
-    pub fn new(stats: Arc<SubtaskStats>, edge: Arc<EdgeStats>, record_bytes: usize) -> Self {
-        EdgeMeter {
-            stats,
-            edge,
-            record_bytes: record_bytes as u64,
-            published: Cell::new(0),
-            credits: Cell::new(0),
-            buffered: Cell::new(0),
-        }
-    }
-
-    /// Publishes the totals so far: records sent, remaining credit, and buffered records. The edges of one vertex add
-    /// up.
-    pub fn publish(&self, records: u64, credits: u64, buffered: usize) {
-        // Other edges add to the same counters, so only the difference may be added.
-        let more = records - self.published.replace(records);
-        if more > 0 {
-            self.stats.records_out.fetch_add(more, Relaxed);
-            self.stats.bytes_out.fetch_add(more * self.record_bytes, Relaxed);
-        }
-
-        let change = |vertex: &AtomicU64, edge: &AtomicU64, last: &Cell<u64>, now: u64| {
-            let before = last.replace(now);
-            if before != now {
-                // `fetch_add` wraps around, so it also subtracts.
-                vertex.fetch_add(now.wrapping_sub(before), Relaxed);
-                edge.store(now, Relaxed);
-            }
-        };
-        let EdgeMeter { stats: vertex, edge, .. } = self;
-        edge.records.store(records, Relaxed);
-        change(&vertex.credits, &edge.credits, &self.credits, credits);
-        change(&vertex.buffered, &edge.buffered, &self.buffered, buffered as u64);
-    }
-
-    /// Returns the requested sample of the emitted records.
-    #[inline(always)]
-    pub fn sampling(&self) -> &Sampling {
-        &self.edge.sampling
-    }
-}
-
 /// The live statistics of a whole job.
 #[derive(Debug, Default)]
 pub struct JobStats {
@@ -279,6 +213,9 @@ pub struct JobStats {
     edges: Vec<Vec<Arc<EdgeStats>>>,
     /// The board on which aligned sources share their watermarks.
     pub alignment: AlignmentBoard,
+    /// The records and rejections of each operator.
+    #[doc(hidden)]
+    pub probes: Probes,
 }
 
 impl JobStats {
@@ -289,6 +226,7 @@ impl JobStats {
             vertices: vertices.into_iter().map(|(name, count)| (name, subtasks(count))).collect(),
             edges: Vec::new(),
             alignment: AlignmentBoard::default(),
+            probes: Probes::default(),
         }
     }
 
@@ -297,6 +235,12 @@ impl JobStats {
         let ends = |count: u32| (0..count).map(|_| Arc::default()).collect();
         self.edges = producers.into_iter().map(ends).collect();
         self
+    }
+
+    /// Adds the probes of all operators, which are given by their vertex.
+    #[doc(hidden)]
+    pub fn with_operators(self, operators: impl IntoIterator<Item = u32>) -> Self {
+        JobStats { probes: Probes::new(operators, self.vertices.len()), ..self }
     }
 
     /// Resets all numbers for a new attempt.
@@ -369,6 +313,7 @@ impl JobStats {
             splits.clear();
         });
 
+        self.probes.reset_where(vertices);
         for (_, ends) in self.edges.iter().enumerate().filter(|(edge, _)| edges(*edge)) {
             ends.iter().for_each(|end| end.show(&EdgeSnapshot::default()));
         }
@@ -426,25 +371,5 @@ impl JobStats {
             }
         }
         all
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn several_edges_of_a_vertex_add_up() {
-        let stats = Arc::new(SubtaskStats::default());
-        let [one, other] = [4, 16].map(|size| EdgeMeter::new(stats.clone(), Arc::default(), size));
-        one.publish(10, 1_000, 3);
-        other.publish(20, 500, 70);
-        let seen = stats.snapshot("two edges", 0, 0);
-        assert_eq!((seen.records_out, seen.bytes_out), (30, 10 * 4 + 20 * 16));
-        assert_eq!((seen.credits, seen.buffered), (1_500, 73));
-        one.publish(12, 0, 0);
-        other.publish(20, 501, 70);
-        let seen = stats.snapshot("two edges", 0, 0);
-        assert_eq!((seen.records_out, seen.credits, seen.buffered), (32, 501, 70));
     }
 }

@@ -26,6 +26,7 @@ mod ordered;
 mod process;
 mod quarantine;
 mod reduce;
+mod sampled;
 mod scheduled;
 mod selection;
 mod stage_member;
@@ -58,6 +59,7 @@ pub use ordered::InEventTimeOrder;
 pub use process::{Process, ProcessFactory};
 pub use quarantine::Quarantine;
 pub use reduce::Reduce;
+pub use sampled::Sampled;
 #[doc(hidden)]
 pub use scheduled::{Entry, Scheduled};
 pub use selection::{Latest, Rule, Selection};

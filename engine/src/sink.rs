@@ -76,6 +76,12 @@ pub trait Sink<T>: Send + Sync + 'static {
         false
     }
 
+    /// Returns `true` if it keeps rejected records, which don't count as written.
+    #[doc(hidden)]
+    fn keeps_dead_letters(&self) -> bool {
+        false
+    }
+
     /// Opens the writer of one subtask.
     fn open(&self, context: &mut OpenContext<'_>) -> Result<Self::Writer>;
 }

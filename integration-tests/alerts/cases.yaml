@@ -109,6 +109,18 @@ tests:
         exp_samples:
           - { labels: '{alertname="TidegateRecordsAreLate", job_name="orders"}', value: 1 }
 
+  - name: rejected records
+    interval: 1m
+    input_series:
+      - { series: 'tidegate_jobmanager_leads', values: 1+0x50 }
+      - { series: 'tidegate_vertex_rejected_ratio{job_name="orders"}', values: 0.05+0x20 1+0x30 }
+    promql_expr_test:
+      - *quiet
+      - expr: *firing
+        eval_time: 50m
+        exp_samples:
+          - { labels: '{alertname="TidegateRecordsAreRejected", job_name="orders"}', value: 1 }
+
   - name: checkpoints that fail
     interval: 1m
     input_series:

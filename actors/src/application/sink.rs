@@ -8,6 +8,7 @@ use tidegate_engine::build::OpenContext;
 use tidegate_engine::channel::Record;
 use tidegate_engine::checkpoint::{CheckpointId, StateVisitor, codec};
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::observe::RecordTap;
 use tidegate_engine::sink::{LockContext, OutputLock, Sink, SinkWriter, TwoPhaseCommit};
 use tidegate_engine::sync::Mutex;
 use tidegate_engine::time::Timestamp;
@@ -107,6 +108,7 @@ impl<T: Record> Sink<T> for ChannelSink<T> {
             capacity: self.capacity,
             waits_for_checkpoint: self.waits_for_checkpoint,
             waker: context.waker(),
+            tap: context.record_tap(),
             written: Vec::new(),
             ready: 0,
             prepared: 0,
@@ -122,6 +124,7 @@ pub struct ChannelWriter<T> {
     capacity: usize,
     waits_for_checkpoint: bool,
     waker: Waker,
+    tap: RecordTap,
     /// The results that the outbox doesn't have yet.
     written: Vec<T>,
     /// The numbers of this subtask's results in the outbox, at the last look.
@@ -164,6 +167,7 @@ impl<T: Record> ChannelWriter<T> {
 
 impl<T: Record> SinkWriter<T> for ChannelWriter<T> {
     fn write(&mut self, _at: Timestamp, result: T) -> Result {
+        self.tap.offer(&result);
         self.written.push(result);
         Ok(())
     }

@@ -26,22 +26,28 @@ pub const SQL_PROGRAM_MARKER: &str = "tidegate: this program runs its arguments 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct JobSpec {
-    /// The job's name.
+    /// The job's name; by default, the one that its program gives it.
+    #[serde(default)]
     pub name: String,
-    /// SHA-256 of the executable, in hexadecimal digits.
+    /// SHA-256 of the executable, in hexadecimal digits. A request may also give the `filename` that `/jars/upload` has returned.
     pub artifact: String,
     /// The arguments of the program.
+    #[serde(default)]
     pub arguments: Vec<String>,
     /// Variables that are added to the environment.
+    #[serde(default)]
     pub environment: Vec<(String, String)>,
     /// The working directory of the program, if it exists on the machine. Relative paths in the arguments start there.
+    #[serde(default)]
     pub folder: String,
-    /// The slots that the job needs: its highest parallelism.
+    /// The slots that the job needs: its highest parallelism. The cluster takes this and the next two from the program's plan.
+    #[serde(default)]
     pub slots: u32,
     /// The subtasks of all its vertices together.
     #[serde(default)]
     pub subtasks: u32,
     /// `true` if the job takes checkpoints, from which it resumes after the loss of its master.
+    #[serde(default)]
     pub checkpoints: bool,
     /// The parallelism of vertices, by number, that overrides the program's.
     #[serde(default)]

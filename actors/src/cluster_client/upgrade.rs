@@ -44,6 +44,7 @@ pub enum HandoverStatus {
 
 /// The way in which a job gets another parallelism.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Rescaled {
     /// It has that parallelism already.

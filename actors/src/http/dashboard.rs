@@ -3,6 +3,7 @@
 use super::head::{end_stream_of_head, get};
 use super::job::Access;
 use super::{page, routes, state};
+use crate::monitoring::job_stats;
 use crate::monitoring::telemetry::Telemetry;
 use actix_web::dev::{AppService, HttpServiceFactory, Service};
 use actix_web::web::{self, Data, Redirect, ServiceConfig};
@@ -28,24 +29,28 @@ use actix_web::{HttpRequest, Responder};
 #[derive(Clone)]
 pub struct Dashboard {
     telemetry: Telemetry,
-    show_records: bool,
+    pub(super) access: Access,
 }
 
 impl Dashboard {
     pub(crate) fn new(telemetry: Telemetry) -> Self {
-        Dashboard { telemetry, show_records: false }
+        Dashboard { telemetry, access: Access::default() }
     }
 
     /// Lets readers see records in flight, and state.
     #[must_use]
-    pub fn show_records(self, show_records: bool) -> Self {
-        Dashboard { show_records, ..self }
+    pub fn show_records(mut self, show_records: bool) -> Self {
+        if show_records {
+            job_stats::show_records(&self.telemetry.job, &self.telemetry.stats, 1);
+        }
+        self.access.show_records = show_records;
+        self
     }
 
     pub(super) fn configure(&self, config: &mut ServiceConfig) {
         config
             .app_data(Data::new(self.telemetry.clone()))
-            .app_data(Data::new(Access { show_records: self.show_records }))
+            .app_data(Data::new(self.access))
             .app_data(Data::new(state::KnownStates::default()))
             // It comes first, because each route with a pattern before it would cost a regular expression.
             .service(state::entries_route())

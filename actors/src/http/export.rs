@@ -57,7 +57,7 @@ async fn metadata(
 ) -> HttpResponse {
     let (job, id) = path.into_inner();
     let Some(export) = admit(&request, &job, &telemetry) else {
-        return job_not_found(&job);
+        return job_not_found(&job).into();
     };
 
     match read(move || export.read_metadata(CheckpointId(id))).await {
@@ -75,7 +75,7 @@ async fn files(
 ) -> HttpResponse {
     let (job, id) = path.into_inner();
     let Some(export) = admit(&request, &job, &telemetry) else {
-        return job_not_found(&job);
+        return job_not_found(&job).into();
     };
 
     let body = body

@@ -5,7 +5,7 @@
 //! which a page reaches loopback under the page's own name ("DNS rebinding").
 
 use super::HttpSettings;
-use super::{export, page};
+use super::{dead_letters, export, page};
 use crate::tls::is_same_secret;
 use actix_web::HttpResponse;
 use actix_web::dev::ServiceRequest;
@@ -40,7 +40,8 @@ impl Guard {
         }
 
         let reads = [Method::GET, Method::HEAD].contains(request.method());
-        if !reads && !request.path().starts_with(export::PREFIX) {
+        let retries = request.path().ends_with(dead_letters::RETRY);
+        if !reads && !retries && !request.path().starts_with(export::PREFIX) {
             return Some(HttpResponse::MethodNotAllowed().finish());
         }
 

@@ -1,6 +1,7 @@
 //! Answers requests about the state of a running job.
 
-use super::job::{Access, CURRENT, job_not_found};
+use super::job::{Access, check_job};
+use super::options::Selection;
 use crate::monitoring::telemetry::Telemetry;
 use actix_web::guard::{Get, fn_guard};
 use actix_web::http::header;
@@ -10,10 +11,12 @@ use percent_encoding::percent_decode_str;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use std::fmt::Display;
+use std::sync::Arc;
 use tidegate_engine::checkpoint::lookup::{StateAnswer, StateQuery};
 use tidegate_engine::checkpoint::schema::parse_key;
 use tidegate_engine::error::{Error, Result};
-use tidegate_engine::graph::TaskId;
+use tidegate_engine::graph::{OperatorId, TaskId};
+use tidegate_engine::job::StateView;
 use tidegate_engine::saved_state::Rows;
 use tokio::sync::OnceCell;
 
@@ -34,6 +37,15 @@ pub struct StateDescription {
     pub key: Option<String>,
     /// The type of its values.
     pub value: String,
+    /// The name of its operator.
+    #[serde(default)]
+    pub operator_name: String,
+    /// The columns of its key, in SQL.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub key_columns: Vec<String>,
+    /// The columns of its table, in SQL.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub columns: Vec<String>,
 }
 
 /// Entries of a state, as they are now.
@@ -45,14 +57,11 @@ pub struct StateEntries {
     /// Objects with `key` and `value`, and with the times of a window.
     #[cfg_attr(feature = "schema", schemars(with = "Vec<serde_json::Value>"))]
     pub entries: Vec<Box<RawValue>>,
+    /// The entries as rows with the state's `columns`, in SQL.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub table: Vec<Vec<String>>,
     /// `true` if entries were left out.
     pub more: bool,
-}
-
-#[derive(Deserialize)]
-pub(super) struct Selection {
-    key: Option<String>,
-    limit: Option<usize>,
 }
 
 /// The states of the job, once its subtasks have named them.
@@ -63,6 +72,42 @@ struct KnownState {
     description: StateDescription,
     task: TaskId,
     rows: Rows,
+    view: Option<Arc<dyn StateView>>,
+    /// The places of the columns in its stored rows.
+    places: Vec<Vec<usize>>,
+}
+
+impl KnownState {
+    /// Checks a key that a user has typed. A state of SQL takes plain values as well as their stored form.
+    fn key_as_json(&self, typed: String) -> Result<String> {
+        let parsed = parse_key(&typed, self.rows.key_shape()?);
+        match (parsed, &self.view) {
+            (Ok(_), None) => Ok(typed),
+            (Ok(_), Some(_)) if typed.starts_with(['{', '[', '"']) => Ok(typed),
+            (_, Some(view)) => view.key_as_json(&typed),
+            (Err(error), None) => Err(error.into()),
+        }
+    }
+
+    /// Returns the first `limit` entries of the subtasks' answers.
+    fn entries(&self, answers: &[StateAnswer], limit: usize) -> Result<StateEntries> {
+        let stored = answers.iter().flat_map(|answer| &answer.entries);
+        let entries = rows_of(answers, &self.rows, limit)?;
+
+        let mut table = Vec::new();
+        if let Some(view) = &self.view {
+            for entry in stored.clone().take(limit) {
+                table.extend(view.rows(entry, &self.places)?);
+            }
+        }
+
+        // One key of a join may have any number of rows.
+        let more = answers.iter().any(|answer| answer.has_more)
+            || stored.count() > limit
+            || table.len() > MAX_ENTRIES;
+        table.truncate(MAX_ENTRIES);
+        Ok(StateEntries { checkpoint: None, entries, table, more })
+    }
 }
 
 impl KnownStates {
@@ -73,15 +118,8 @@ impl KnownStates {
         telemetry: &Telemetry,
         access: &Access,
     ) -> Result<&[KnownState], HttpResponse> {
-        if job != CURRENT && job != telemetry.id {
-            return Err(job_not_found(job));
-        }
-        if !access.show_records {
-            return Err(HttpResponse::Forbidden().body(
-                "state may contain confidential data; start the job with --show-records to show it to all readers of the \
-                 dashboard\n",
-            ));
-        }
+        check_job(job, telemetry)?;
+        access.check_shows("state")?;
 
         let states = self
             .0
@@ -91,10 +129,11 @@ impl KnownStates {
 }
 
 async fn ask_for_states(telemetry: &Telemetry) -> Option<Vec<KnownState>> {
-    let parameters = telemetry.job.saved_parameters(None);
+    let job = &telemetry.job;
+    let parameters = job.saved_parameters(None);
     let mut states = Vec::new();
 
-    for task in telemetry.job.task_ids() {
+    for task in job.task_ids() {
         // The first subtask has all operators of its task.
         let answer = telemetry.live.state().ask(task, 1, StateQuery::Types).await?.pop()?;
 
@@ -102,11 +141,26 @@ async fn ask_for_states(telemetry: &Telemetry) -> Option<Vec<KnownState>> {
             let value = entry_type.value.to_string();
             let rows = Rows::new(entry_type, parameters.get(&operator));
             let key = rows.key_shape().ok().map(ToString::to_string);
-            states.push(KnownState {
-                description: StateDescription { operator, state, key, value },
-                task,
-                rows,
-            });
+
+            let places = answer.places.iter().filter(|(uid, _)| *uid == operator);
+            let places = places.map(|(_, places)| places.clone()).collect();
+            let id =
+                (0..job.operators.len() as u32).map(OperatorId).find(|id| job.uid(*id) == operator);
+            let view =
+                id.and_then(|id| job.views().states.get(&id)).filter(|view| view.state() == state);
+
+            let description = StateDescription {
+                operator_name: id
+                    .map_or(&operator, |id| &job.operators[id.0 as usize].name)
+                    .clone(),
+                key_columns: view.map(|view| view.key_columns()).unwrap_or_default(),
+                columns: view.map(|view| view.columns()).unwrap_or_default(),
+                operator,
+                state,
+                key,
+                value,
+            };
+            states.push(KnownState { description, task, rows, view: view.cloned(), places });
         }
     }
     Some(states)
@@ -172,11 +226,10 @@ async fn entries(
         );
     };
 
-    if let Some(key) = &key
-        && let Err(error) = state.rows.key_shape().and_then(|shape| Ok(parse_key(key, shape)?))
-    {
-        return text(HttpResponse::BadRequest(), error);
-    }
+    let key = match key.map(|typed| state.key_as_json(typed)).transpose() {
+        Ok(key) => key,
+        Err(error) => return text(HttpResponse::BadRequest(), error),
+    };
 
     // Read first: the answer may be newer than this checkpoint, but never older.
     let checkpoint = telemetry.checkpoints.recovery_point();
@@ -188,10 +241,8 @@ async fn entries(
         return unavailable();
     };
 
-    let more = answers.iter().any(|answer| answer.has_more)
-        || answers.iter().map(|answer| answer.entries.len()).sum::<usize>() > limit;
-    match rows_of(&answers, &state.rows, limit) {
-        Ok(entries) => HttpResponse::Ok().json(StateEntries { checkpoint, entries, more }),
+    match state.entries(&answers, limit) {
+        Ok(entries) => HttpResponse::Ok().json(StateEntries { checkpoint, ..entries }),
         Err(error) => text(HttpResponse::BadRequest(), error),
     }
 }

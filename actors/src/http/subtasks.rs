@@ -1,12 +1,13 @@
 //! Answers requests about the subtasks of a running job.
 
-use super::job::{CURRENT, job_not_found, of_job};
+use super::job::{check_job, of_job};
+use super::options::{Seconds, SubtaskQuery};
 use crate::flame_graph::FlameGraphRequest;
 use crate::monitoring::figures::SubtaskFigures;
 use crate::monitoring::telemetry::Telemetry;
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Path, Query};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use tidegate_engine::graph::VertexId;
 
 /// The time over which a flame graph samples stacks if the request names none, in seconds.
@@ -14,17 +15,6 @@ const DEFAULT_FLAME_GRAPH_SECONDS: u32 = 3;
 
 /// The longest time over which a flame graph samples stacks, in seconds.
 const MAX_FLAME_GRAPH_SECONDS: u32 = 30;
-
-/// The parameters that select subtasks.
-#[derive(Deserialize)]
-pub(super) struct SubtaskQuery {
-    vertex: Option<u32>,
-    filter: Option<String>,
-    sort: Option<String>,
-    #[serde(default)]
-    offset: usize,
-    limit: Option<usize>,
-}
 
 /// The subtasks that match a request.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -47,11 +37,6 @@ pub struct SubtaskSpread {
     pub in_rate: Vec<f64>,
     /// Share of busy time.
     pub busy: Vec<f64>,
-}
-
-#[derive(Deserialize)]
-pub(super) struct Seconds {
-    seconds: Option<u32>,
 }
 
 pub(super) async fn list(
@@ -114,8 +99,8 @@ pub(super) async fn flame_graph(
     telemetry: Data<Telemetry>,
 ) -> HttpResponse {
     let (id, subtask) = path.into_inner();
-    if id != CURRENT && id != telemetry.id {
-        return job_not_found(&id);
+    if let Err(refusal) = check_job(&id, &telemetry) {
+        return refusal.into();
     }
     let all = telemetry.live.subtasks();
     let Some(found) = all.iter().find(|s| s.subtask == subtask) else {

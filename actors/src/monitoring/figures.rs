@@ -57,8 +57,11 @@ pub struct VertexFigures {
     pub in_rate: f64,
     /// Records sent or written per second.
     pub out_rate: f64,
-    /// Share of busy time.
+    /// Share of the time in which its actor is busy, with this vertex or another.
     pub busy: f64,
+    /// Its own part of that busy time, estimated over some seconds.
+    #[serde(default)]
+    pub own_share: Option<f64>,
     /// Share of the time with input, but without room downstream.
     pub blocked: f64,
     /// Share of busy time of the busiest subtask.
@@ -77,6 +80,12 @@ pub struct VertexFigures {
     pub late: u64,
     /// Dead letters: records that could not be processed.
     pub dead_letters: u64,
+    /// Dead letters per second.
+    #[serde(default)]
+    pub rejected_rate: f64,
+    /// Share of its latest records that became dead letters.
+    #[serde(default)]
+    pub rejected_share: f64,
     /// Milliseconds for which an external system has not answered.
     pub silence_ms: u64,
     /// Pressure, from 0 to 1, as the back-pressure controller measures it.

@@ -49,6 +49,9 @@ pub struct JobDescription {
     pub recovery: Option<Recovery>,
     /// `true` if this reader may see records in flight.
     pub show_records: bool,
+    /// `true` if SQL defines the job, or a part of it.
+    #[serde(default)]
+    pub has_script: bool,
 }
 
 /// An edge of a job.
@@ -111,6 +114,7 @@ impl JobDescription {
             settings: job.settings.clone(),
             recovery: telemetry.recovery.clone(),
             show_records,
+            has_script: !job.views().scripts.is_empty(),
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Keeps the metrics of the last ten minutes, and publishes those of each second.
 
+use crate::monitoring::edge_samples::EdgeSamples;
 use crate::monitoring::figures::{JobFigures, SubtaskFigures};
 use crate::monitoring::state_queries::StateQueries;
 use std::collections::VecDeque;
@@ -18,6 +19,7 @@ pub struct LiveBoard {
     latest: Arc<watch::Sender<Arc<JobFigures>>>,
     kept: Arc<Mutex<Kept>>,
     state: StateQueries,
+    samples: EdgeSamples,
 }
 
 #[derive(Debug, Default)]
@@ -33,6 +35,7 @@ impl Default for LiveBoard {
             latest: Arc::new(watch::Sender::default()),
             kept: Arc::default(),
             state: StateQueries::default(),
+            samples: EdgeSamples::default(),
         }
     }
 }
@@ -56,6 +59,11 @@ impl LiveBoard {
     /// Returns the way to the state of the running subtasks.
     pub(crate) fn state(&self) -> &StateQueries {
         &self.state
+    }
+
+    /// Returns the sampled records of the edges.
+    pub(crate) fn samples(&self) -> &EdgeSamples {
+        &self.samples
     }
 
     /// Returns the metrics of the last ten minutes, oldest first.

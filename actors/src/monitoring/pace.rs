@@ -17,6 +17,9 @@ pub struct Pace {
     pub read: f64,
     /// Records per second that the sinks write.
     pub written: f64,
+    /// Records per second that become dead letters.
+    #[serde(default)]
+    pub rejected: f64,
     /// Records that wait at the sources; `None` if no source knows them.
     pub backlog: Option<u64>,
     /// The earliest watermark.
@@ -46,6 +49,7 @@ impl Pace {
             at: figures.at,
             read: sum_without(consumers, |vertex| vertex.in_rate),
             written: sum_without(producers, |vertex| vertex.out_rate),
+            rejected: figures.vertices.iter().map(|vertex| vertex.rejected_rate).sum(),
             backlog: figures
                 .vertices
                 .iter()

@@ -1,6 +1,8 @@
 //! Records the metrics of a job each second, with the reason for its pace.
 
+use super::edge_samples::frequent_keys;
 use super::inputs::InputWatch;
+use super::own_times::OwnTimes;
 use crate::monitoring::figures::{
     CheckpointSummary, EdgeFigures, EventTime, JobFigures, RunningCheckpoint, SubtaskFigures,
     VertexFigures, rounded,
@@ -9,13 +11,14 @@ use crate::monitoring::journal::{EventKind, JobStatus};
 use crate::monitoring::ranges::SubtaskRanges;
 use crate::monitoring::telemetry::Telemetry;
 use crate::pressure::{
-    Bottleneck, Diagnosis, Interval, LateWatch, SteadyDiagnosis, add_checkpoints, blame_stage,
-    diagnose_end, diagnose_with_obstacle,
+    BacklogWatch, Bottleneck, Diagnosis, Interval, LateWatch, RejectionWatch, SteadyDiagnosis,
+    add_checkpoints, blame_stage, diagnose_end, diagnose_with_obstacle,
 };
 use crate::system::memory_use::{cpu_time, idle_time, resident_bytes};
 use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
+use tidegate_engine::channel::EdgeId;
 use tidegate_engine::checkpoint::history::CheckpointStatus;
 use tidegate_engine::checkpoint::{CheckpointHistory, CheckpointId};
 use tidegate_engine::graph::VertexId;
@@ -26,10 +29,6 @@ const RECORD_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_WORST_SUBTASKS: usize = 12;
 /// The number of splits whose event time is published: the earliest, for which the others wait.
 const MAX_EVENT_TIMES: usize = 40;
-/// The number of records that are sampled to find a hot key.
-const SAMPLE_RECORDS: u32 = 400;
-/// The time between two samples.
-const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 /// The number of sampled records of a subtask below which a few could share a key by chance.
 const MIN_SAMPLED_RECORDS: usize = 50;
 /// The share of a subtask's records from which on a key is hot.
@@ -64,12 +63,11 @@ pub(crate) struct Recorder {
     diagnosis: SteadyDiagnosis,
     late: LateWatch,
     inputs: InputWatch,
+    rejections: RejectionWatch,
+    backlog: BacklogWatch,
+    own_times: OwnTimes,
     /// The latest checkpoints that were reported as events.
     reported: [Option<(CheckpointId, i64)>; 3],
-    /// The time at which the latest sample was requested.
-    sampled: Option<Instant>,
-    /// The share of the most frequent key among the records of a subtask with skewed input.
-    hot_key: Option<f64>,
 }
 
 impl Recorder {
@@ -89,9 +87,10 @@ impl Recorder {
             diagnosis: SteadyDiagnosis::default(),
             late: LateWatch::default(),
             inputs: InputWatch::default(),
+            rejections: RejectionWatch::default(),
+            backlog: BacklogWatch::default(),
+            own_times: OwnTimes::default(),
             reported: [None; 3],
-            sampled: None,
-            hot_key: None,
         }
     }
 
@@ -117,18 +116,12 @@ impl Recorder {
 
         let (status, attempt, _) = self.telemetry.journal.status();
         if std::mem::replace(&mut self.attempt, attempt) != attempt {
-            // All counters of a new attempt start at 0.
-            self.subtasks.clear();
-            self.edges.clear();
-            self.moved.clear();
-            self.late = LateWatch::default();
-            self.inputs = InputWatch::default();
+            self.begin_attempt();
         }
 
         let at = self.telemetry.clock.now().0;
         let subtasks = self.measure_subtasks(now, seconds);
-        let mut vertices = self.sum_vertices(&subtasks);
-        self.inputs.measure(&self.telemetry, &mut vertices);
+        let vertices = self.measure_vertices(&subtasks, seconds);
         let event_times = self.measure_event_times(now);
         let checkpoints = self.telemetry.checkpoints.latest();
 
@@ -145,7 +138,7 @@ impl Recorder {
             let text = "The job is starting: its subtasks open, and load their state.".to_owned();
             Diagnosis { text, ..Diagnosis::default() }
         } else {
-            self.diagnose_pace(found, &subtasks, &checkpoints, now, at)
+            self.diagnose_pace(found, &interval, &checkpoints, at)
         };
         let failure = self.telemetry.journal.latest_failure();
         let end = diagnose_end(&self.telemetry.job, status, failure, at);
@@ -168,7 +161,34 @@ impl Recorder {
             event_times: earliest(event_times),
             checkpoints: summarize(&checkpoints, at),
         };
+
+        self.sample_edges(&figures.edges);
+        self.telemetry.stats.probes.begin_second();
         self.telemetry.live.publish(figures, subtasks);
+    }
+
+    /// Forgets all counters, as those of a new attempt start at 0.
+    fn begin_attempt(&mut self) {
+        self.subtasks.clear();
+        self.edges.clear();
+        self.moved.clear();
+        self.late = LateWatch::default();
+        self.inputs = InputWatch::default();
+        self.rejections = RejectionWatch::default();
+        self.backlog = BacklogWatch::default();
+    }
+
+    fn measure_vertices(
+        &mut self,
+        subtasks: &[SubtaskFigures],
+        seconds: f64,
+    ) -> Vec<VertexFigures> {
+        let Telemetry { job, stats, .. } = &self.telemetry;
+        let mut vertices = self.sum_vertices(subtasks);
+        self.inputs.measure(&self.telemetry, &mut vertices);
+        self.own_times.measure(&self.telemetry, &mut vertices);
+        self.rejections.measure(job, &stats.probes, &mut vertices, seconds);
+        vertices
     }
 
     /// Returns the cores that the job used during the last `seconds`, and those that were idle, if the system reports
@@ -189,37 +209,40 @@ impl Recorder {
     fn diagnose_pace(
         &mut self,
         found: Diagnosis,
-        subtasks: &[SubtaskFigures],
+        interval: &Interval<'_>,
         checkpoints: &CheckpointHistory,
-        now: Instant,
         at: i64,
     ) -> Diagnosis {
-        let Telemetry { job, stages, .. } = &self.telemetry;
-        let late = self.late.diagnose(job, subtasks);
-        let found = late.unwrap_or_else(|| blame_stage(found, job, stages));
+        let Telemetry { job, stages, stats, .. } = &self.telemetry;
+        let late = self.late.diagnose(job, interval.subtasks);
+        let loss = RejectionWatch::diagnose(job, &stats.probes, interval.vertices).or(late);
+        let loses_records = loss.is_some();
+
+        let mut found = loss.unwrap_or_else(|| blame_stage(found, job, stages));
+        for (for_rust, replacement) in job.views().advice {
+            found.advice = found.advice.replace(for_rust, replacement);
+        }
         if self.diagnosis.update(add_checkpoints(found, checkpoints), at) {
-            self.report_diagnosis();
+            self.report_diagnosis(loses_records);
         }
 
         let mut diagnosis = self.diagnosis.current().clone();
-        if diagnosis.kind == Bottleneck::Skew && diagnosis.subtask.is_some() {
-            self.find_hot_key(diagnosis.vertex, diagnosis.subtask, now);
-            if let Some(share) = self.hot_key {
-                let share = (100.0 * share).round();
-                diagnosis.text += &format!(" One key alone has {share} % of its records.");
-            }
+        if let Some(share) = self.hot_share() {
+            let share = (100.0 * share).round();
+            diagnosis.text += &format!(" One key alone has {share} % of its records.");
         }
+        self.backlog.add(interval.vertices, &mut diagnosis);
         diagnosis
     }
 
     /// Adds a new reason for the job's pace to the log and the journal.
-    fn report_diagnosis(&self) {
+    fn report_diagnosis(&self, loses_records: bool) {
         let Diagnosis { kind, text, advice, vertex, .. } = self.diagnosis.current();
         let job = &self.telemetry.job;
         let attempt = self.attempt;
         let message = format!("{text} {advice}");
         let message = message.trim_end();
-        if self.late.has_found() {
+        if loses_records {
             tracing::warn!(job = job.name, attempt, "{message}");
         } else {
             tracing::info!(job = job.name, attempt, bottleneck = ?kind, "{message}");
@@ -409,37 +432,35 @@ impl Recorder {
         }
     }
 
-    /// Samples the input of a subtask with too many records, to find a key that many of them share.
-    fn find_hot_key(&mut self, vertex: Option<u32>, subtask: Option<u32>, now: Instant) {
-        let (Some(vertex), Some(subtask)) = (vertex, subtask) else {
-            return;
-        };
+    /// Samples all edges if the job shows records, and otherwise only those into a vertex with skewed input.
+    fn sample_edges(&self, edges: &[EdgeFigures]) {
+        let Telemetry { job, stats, live, .. } = &self.telemetry;
+        let skewed = skewed_subtask(self.diagnosis.current()).map(|(vertex, _)| vertex);
 
-        let edges: Vec<_> = self.telemetry.job.edges_into(VertexId(vertex)).collect();
-        let ends = edges.iter().flat_map(|e| self.telemetry.stats.edge_ends(e.0));
-        match self.sampled {
-            None => {
-                ends.for_each(|end| end.sampling.request(SAMPLE_RECORDS));
-                self.sampled = Some(now);
-            }
-            // The next interval then requests new records.
-            Some(at) if now.duration_since(at) >= SAMPLE_INTERVAL => self.sampled = None,
-            Some(_) => {
-                let records: Vec<_> = ends.flat_map(|end| end.sampling.take()).collect();
-                let mut keys: HashMap<u64, usize> = HashMap::new();
-                let received = records.iter().filter(|record| record.to == subtask);
-                let count = received.clone().count();
-                received.for_each(|record| *keys.entry(record.hash).or_default() += 1);
-
-                if count >= MIN_SAMPLED_RECORDS
-                    && let Some(most) = keys.into_values().max()
-                {
-                    let share = most as f64 / count as f64;
-                    self.hot_key = (share >= MIN_HOT_SHARE).then_some(share);
-                }
+        for (edge, figures) in (0..).zip(edges) {
+            if stats.probes.shows_records() || skewed == Some(job.ends(EdgeId(edge)).1) {
+                live.samples().follow(stats, edge, figures.rate);
+            } else {
+                live.samples().forget(stats, edge);
             }
         }
     }
+
+    /// Returns the share of one key among the records of a subtask with skewed input, if it is large.
+    fn hot_share(&self) -> Option<f64> {
+        let Telemetry { job, stats, live, .. } = &self.telemetry;
+        let (vertex, subtask) = skewed_subtask(self.diagnosis.current())?;
+
+        let sampled = job.edges_into(vertex).flat_map(|edge| live.samples().latest(stats, edge.0));
+        let received: Vec<_> = sampled.filter(|record| record.to == subtask).collect();
+        let share = frequent_keys(&received).first()?.share;
+        (received.len() >= MIN_SAMPLED_RECORDS && share >= MIN_HOT_SHARE).then_some(share)
+    }
+}
+
+fn skewed_subtask(diagnosis: &Diagnosis) -> Option<(VertexId, u32)> {
+    (diagnosis.kind == Bottleneck::Skew)
+        .then_some((VertexId(diagnosis.vertex?), diagnosis.subtask?))
 }
 
 /// Returns a summary of the checkpoints at the time `at`.

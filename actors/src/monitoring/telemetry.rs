@@ -317,6 +317,9 @@ impl Telemetry {
             ("vertex", report.vertex.clone()),
             ("vertex_id", report.vertex_id.to_string()),
         ];
+        let latest = self.live.latest();
+        let figures = latest.vertices.get(report.vertex_id as usize).cloned().unwrap_or_default();
+
         let values = [
             ("pressure", report.pressure),
             ("pressure.queue", report.sample.queue),
@@ -328,6 +331,8 @@ impl Telemetry {
             ("pressure.state", report.sample.state),
             ("pressure.cpu", report.sample.cpu),
             ("held", f64::from(u8::from(report.held))),
+            ("busy.ratio", figures.busy * figures.own_share.unwrap_or(1.0)),
+            ("rejected.ratio", figures.rejected_share),
         ];
         gauges("vertex", &labels, &values)
     }

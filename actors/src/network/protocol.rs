@@ -18,7 +18,9 @@ use tidegate_engine::checkpoint::{HandoverNotice, KeyPlacement, Notice, Rehearsa
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::graph::{JobGraph, TaskId};
 use tidegate_engine::metrics::MetricSample;
-use tidegate_engine::observe::{EdgeSnapshot, SampledRecord, SplitSnapshot, SubtaskSnapshot};
+use tidegate_engine::observe::{
+    EdgeSnapshot, ProbeReport, SampledRecord, SplitSnapshot, SubtaskSnapshot,
+};
 use tidegate_engine::time::Timestamp;
 
 /// The version of these messages: that of the program, which master and workers have in common.
@@ -48,8 +50,8 @@ pub(crate) enum ToWorker {
     RestartRegion(Box<RegionOrder>),
     /// Forwards an order to one subtask of an attempt.
     Order { attempt: u32, task: u32, subtask: u32, order: WireOrder },
-    /// Samples this many records that a producer subtask sends over an edge.
-    SampleRecords { edge: u32, producer: u32, records: u32 },
+    /// Samples one of `stride` records that a producer subtask sends over an edge; none if it is 0.
+    SampleRecords { edge: u32, producer: u32, stride: u32 },
     /// Records a flame graph of one of the worker's threads.
     TakeFlameGraph(FlameGraphRequest),
     /// Asks a subtask about its state.
@@ -70,6 +72,8 @@ pub(crate) struct AttemptOrder {
     pub begun: Begun,
     /// `true` if the subtasks report to a checkpoint coordinator.
     pub checkpoints: bool,
+    /// `true` if operators keep some records for the dashboard.
+    pub shows_records: bool,
     /// `None` if the subtasks work for real.
     pub rehearsal: Option<Rehearsal>,
 }
@@ -217,6 +221,7 @@ pub(crate) struct WorkerReport {
     pub attempt: u32,
     pub subtasks: Vec<SubtaskReport>,
     pub edges: Vec<EdgeReport>,
+    pub probes: ProbeReport,
     /// The share of its memory that the worker uses, from 0 to 1.
     pub memory: f64,
     /// Processor time since the worker's start, in nanoseconds.
@@ -249,6 +254,8 @@ pub(crate) struct EdgeReport {
     pub snapshot: EdgeSnapshot,
     /// The records that the master has requested as a sample.
     pub sampled: Vec<SampledRecord>,
+    /// The mean distance between them.
+    pub stride: u32,
 }
 
 /// Encodes a message as a frame whose first four bytes are free for its length.
@@ -272,6 +279,7 @@ mod tests {
         let address = |host: u8, port: u16| SocketAddr::from(([10, 0, 0, host], port));
         let order = AttemptOrder {
             number: 1,
+            shows_records: false,
             workers: vec![address(1, 7000), address(2, 7000), address(1, 7001)],
             restored: None,
             begun: Begun::default(),

@@ -75,9 +75,4 @@ impl LateWatch {
             ..Diagnosis::default()
         })
     }
-
-    /// Returns `true` if the latest call has returned a diagnosis.
-    pub fn has_found(&self) -> bool {
-        self.0.iter().any(|verdict| verdict.late_percent >= MIN_LATE_PERCENT)
-    }
 }

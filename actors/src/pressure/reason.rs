@@ -14,7 +14,7 @@ pub enum Bottleneck {
     /// Not known yet.
     #[default]
     Unknown,
-    /// The source: the job keeps up with its input.
+    /// The input: the job keeps up with it. As a problem: the job rejects it, or falls behind.
     Source,
     /// A limit that the user has set: a rate, or watermark alignment.
     RateLimit,

@@ -157,6 +157,7 @@ impl Workers {
                 restored,
                 begun: plan.begun.clone(),
                 checkpoints: receivers.coordinator.is_some(),
+                shows_records: receivers.telemetry.stats.probes.shows_records(),
                 rehearsal: plan.rehearsal,
             }))
         });

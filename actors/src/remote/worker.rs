@@ -176,12 +176,8 @@ impl Worker {
                     self.forward_order(TaskId(task), subtask, order)?;
                 }
             }
-            ToWorker::SampleRecords { edge, producer, records } => {
-                let sampling = &self.stats.edge(edge, producer).sampling;
-                // The master repeats its request until records arrive, and that must not restart the sample.
-                if sampling.wanted() == 0 {
-                    sampling.request(records);
-                }
+            ToWorker::SampleRecords { edge, producer, stride } => {
+                self.stats.edge(edge, producer).sampling.set_stride(stride);
             }
             ToWorker::TakeFlameGraph(request) => self.take_flame_graph(request, master.clone()),
             ToWorker::ReadState { id, task, subtask, query } => {

@@ -1,6 +1,7 @@
 //! Collects the records of one subtask as batches of Arrow. A record that doesn't fit never joins a segment.
 
 use super::blocks::Batches;
+use tidegate_engine::observe::RecordTap;
 
 use crate::bundle::{Gather, Pack, Partitions, Rows, SEGMENT_BYTES};
 use crate::dead_letters::{BadRecords, OnError};
@@ -57,6 +58,7 @@ pub struct ArrowRows<T, P> {
     has_new_letters: bool,
     target: String,
     stats: Arc<SubtaskStats>,
+    tap: RecordTap,
 }
 
 impl<T: Serialize + DeserializeOwned, P> ArrowRows<T, P> {
@@ -85,6 +87,7 @@ impl<T: Serialize + DeserializeOwned, P> ArrowRows<T, P> {
             has_new_letters: false,
             target,
             stats: context.stats(),
+            tap: context.record_tap(),
         })
     }
 
@@ -160,6 +163,7 @@ impl<T: Serialize + DeserializeOwned, P> ArrowRows<T, P> {
 impl<T: Serialize + DeserializeOwned + 'static, P: Partitioner<T>> Gather<T> for ArrowRows<T, P> {
     #[inline]
     fn add(&mut self, record: T, partitions: &mut Partitions) -> Result<bool> {
+        self.tap.offer(&record);
         self.path.clear();
         if let Err(reason) = self.partitioner.append_folders(&record, &mut self.path) {
             return self.reject(&record, &reason).map(|()| false);

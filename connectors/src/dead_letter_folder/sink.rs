@@ -72,6 +72,10 @@ impl<T: Record> Sink<DeadLetter<T>> for LetterSink {
         Sink::<DeadLetter<T>>::check(&self.files)
     }
 
+    fn keeps_dead_letters(&self) -> bool {
+        true
+    }
+
     fn is_region_bound(&self) -> bool {
         !self.is_in_all_regions
     }

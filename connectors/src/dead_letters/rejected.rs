@@ -31,7 +31,12 @@ impl Sink<RejectedRow> for RejectedRows {
     }
 
     fn open(&self, context: &mut OpenContext<'_>) -> Result<Writer> {
-        self.0.open_in(context).map(Writer)
+        // The operator that rejects a row has logged it.
+        self.0.open(context.name()).map(Writer)
+    }
+
+    fn keeps_dead_letters(&self) -> bool {
+        true
     }
 }
 

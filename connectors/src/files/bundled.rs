@@ -188,7 +188,12 @@ impl<T: 'static, E: Encode<T>, P: Partitioner<T>> Sink<T> for PartitionedFileSin
 
     fn open(&self, context: &mut OpenContext<'_>) -> Result<Self::Writer> {
         self.output.open(TextFormat, context, |begun| {
-            Ok(TextRows::new::<T>(self.format.0.clone(), begun, self.partitioner.clone()))
+            Ok(TextRows::new::<T>(
+                self.format.0.clone(),
+                begun,
+                self.partitioner.clone(),
+                context.record_tap(),
+            ))
         })
     }
 

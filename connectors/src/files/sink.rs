@@ -486,7 +486,7 @@ impl<T: 'static, E: Encode<T>> Sink<T> for FileSink<E> {
             RollingEncoder::new(encode, self.rolling, clock)
         };
 
-        let writer = BufferedWriter::new(encoder, thread);
+        let writer = BufferedWriter::new(encoder, thread).with_tap(context.record_tap());
         let writer =
             if staged { writer.with_two_phase(RollingEncoder::at_barrier::<T>) } else { writer };
         #[cfg(feature = "s3")]

@@ -18,6 +18,7 @@ use tidegate_engine::channel::Signal;
 use tidegate_engine::checkpoint::{CheckpointId, StateVisitor};
 use tidegate_engine::clock::Clock;
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::observe::RecordTap;
 use tidegate_engine::operator::Operator;
 use tidegate_engine::operators::{AsyncMap, AsyncSettings, DeadLetter};
 use tidegate_engine::side::{SideBuffer, SideOutput};
@@ -82,6 +83,7 @@ pub struct HttpWriter<T> {
     calls: AsyncMap<Request, (), Deliver, Delivery>,
     undelivered: SideBuffer<DeadLetter<Request>>,
     bad: BadRecords,
+    tap: RecordTap,
     url: String,
     /// `true` if a record that can't be delivered fails the job.
     is_strict: bool,
@@ -114,6 +116,7 @@ impl<T: Serialize> HttpWriter<T> {
             calls,
             undelivered,
             bad: on_error.open_in(context)?,
+            tap: context.record_tap(),
             url,
             is_strict: matches!(on_error, OnError::Fail),
             ended: false,
@@ -223,6 +226,7 @@ impl<T: Serialize + 'static> SinkWriter<T> for HttpWriter<T> {
     fn write(&mut self, at: Timestamp, value: T) -> Result {
         let (key, body) = self.client.encode(&value).map_err(Error::user)?;
         let key = key.unwrap_or_else(|| self.keys.next(at, &body));
+        self.tap.offer_bytes(&body);
         self.calls.process(at, Request { key, body }, &mut Arrived)?;
         self.give_up()
     }

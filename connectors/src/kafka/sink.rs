@@ -294,6 +294,7 @@ impl<T: 'static> Sink<T> for KafkaSink<T> {
         let choose = self.choose.clone().map(|choose| (choose, session.partitions));
         let settings = self.settings_for(&session).within(context.buffer_budget());
         let mut encoder = Encoder::new(self.serializer.clone(), choose, &settings);
+        encoder.tap = context.record_tap();
         for (format, begun) in self.formats.iter().zip(&session.formats) {
             encoder.formats.push(format.open(begun)?);
         }

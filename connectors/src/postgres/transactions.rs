@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Instant;
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::observe::RecordTap;
 
 /// The size from which rows leave the memory in a job without checkpoints.
 const STREAMED_BYTES: usize = 4 << 20;
@@ -72,12 +73,14 @@ pub(super) struct Rows<T> {
     /// `true` if the markers of earlier attempts were deleted.
     cleaned: bool,
     pub(super) encode: Encode<T>,
+    pub(super) tap: RecordTap,
 }
 
 impl<T: Serialize> Clone for Rows<T> {
     fn clone(&self) -> Self {
         Rows {
             encode: self.encode,
+            tap: self.tap.clone(),
             selected: self.selected,
             json: self.json.clone(),
             checkpointed: self.checkpointed,
@@ -101,6 +104,7 @@ impl<T: Serialize> Rows<T> {
             streams: false,
             cleaned: false,
             encode: encode_row,
+            tap: RecordTap::default(),
         }
     }
 
@@ -247,6 +251,7 @@ impl<T: Serialize + Send + 'static> TransactionalSink<T> for Rows<T> {
     }
 
     fn write(&mut self, epoch: &mut Epoch, record: T) -> Result {
+        self.tap.offer(&record);
         let Target { table, columns, key } = &self.target;
         let fields = row::Columns { names: columns, json: &self.json, selected: self.selected };
         // The rows are shared only after the epoch has ended.

@@ -64,7 +64,7 @@ impl<T: Display + 'static> Sink<T> for SocketSink {
     type Writer = SocketWriter;
 
     fn open(&self, context: &mut OpenContext<'_>) -> Result<SocketWriter> {
-        Ok(BufferedWriter::new(SocketText, self.start(context)?))
+        Ok(BufferedWriter::new(SocketText, self.start(context)?).with_tap(context.record_tap()))
     }
 }
 
@@ -85,7 +85,8 @@ impl<T: 'static, E: Encoder<T>> Sink<T> for EncodedSocketSink<E> {
     fn open(&self, context: &mut OpenContext<'_>) -> Result<Self::Writer> {
         let mut encoder = self.encoder.clone();
         encoder.open(context.begun().unwrap_or_default())?;
-        Ok(BufferedWriter::new(SocketFrames(encoder), self.socket.start(context)?))
+        Ok(BufferedWriter::new(SocketFrames(encoder), self.socket.start(context)?)
+            .with_tap(context.record_tap()))
     }
 }
 
@@ -96,7 +97,8 @@ impl<T, E: Encoder<T>> FillBuffer<T> for SocketFrames<E> {
     const BUFFER_ITEMS: usize = 64 * 1024;
 
     fn write(&mut self, record: T, buffer: &mut ThreadBuffer) -> Result {
-        frames::append(&mut self.0, &record, &mut buffer.items)
+        buffer
+            .append(|bytes| frames::append(&mut self.0, &record, bytes))
             .map_err(|reason| Error::user(format_args!("could not encode a record: {reason}")))
     }
 }
@@ -144,6 +146,6 @@ impl<T: Display + 'static> FillBuffer<T> for SocketText {
     const BUFFER_ITEMS: usize = 64 * 1024;
 
     fn write(&mut self, record: T, buffer: &mut ThreadBuffer) -> Result {
-        writeln!(buffer.items, "{record}").map_err(Error::internal)
+        buffer.append(|bytes| writeln!(bytes, "{record}")).map_err(Error::internal)
     }
 }

@@ -10,6 +10,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::observe::RecordTap;
 use tidegate_engine::source::{Source, SourceReader};
 use tidegate_engine::stage::{Collector, Poll};
 use tidegate_engine::time::Timestamp;
@@ -216,6 +217,7 @@ impl<D: Decoder> Source for SocketLines<D> {
             thread,
             shared,
             bad,
+            tap: context.record_tap(),
             lines: Vec::new(),
             at: 0,
             last_events: None,
@@ -239,6 +241,7 @@ pub struct SocketReader<D = Text> {
     thread: Option<JoinHandle<()>>,
     shared: Arc<Shared>,
     bad: BadRecords,
+    tap: RecordTap,
     lines: Vec<u8>,
     at: usize,
     /// While the job stops, the number of events that were read before, and are still to be processed.
@@ -330,6 +333,7 @@ impl<D: Decoder> SourceReader for SocketReader<D> {
 
             match decoded {
                 Decoded::Record(record) => {
+                    self.tap.offer_bytes(line);
                     out.collect(Timestamp::MIN, record)?;
                     emitted += 1;
                 }

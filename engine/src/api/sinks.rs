@@ -64,7 +64,8 @@ pub(super) fn enter_sink<T: Send + 'static, S: Sink<T>>(
             check_nothing_waits(cx, operator).map_err(|error| error.at(&name))?;
         }
 
-        let stage = SinkStage::<T, S::Writer>::new(writer, name, cx.stats_of(operator));
+        let stats = if sink.keeps_dead_letters() { Arc::default() } else { cx.stats_of(operator) };
+        let stage = SinkStage::<T, S::Writer>::new(writer, name, stats);
         stage.participate(cx.participant.clone(), cx.identity(operator))
     }
 }
@@ -114,6 +115,13 @@ impl<T: Send + 'static, U: Upstream<Out = T>> DataStream<T, U> {
 }
 
 impl SinkHandle {
+    /// Leaves the sink out of plans, and out of the name of its vertex.
+    #[doc(hidden)]
+    pub fn hidden(self) -> Self {
+        self.graph.edit(|g| g.operator_mut(self.position.operator).is_hidden = true);
+        self
+    }
+
     /// Names the sink in plans, metrics and messages; replaces the name given to [`DataStream::sink`].
     ///
     /// ```

@@ -38,6 +38,8 @@ pub enum StateQuery {
 pub struct StateAnswer {
     /// The uid of the operator, the name and the type of each state.
     pub types: Vec<(String, String, EntryType)>,
+    /// The uid of an operator, and the places of columns in its stored rows.
+    pub places: Vec<(String, Vec<usize>)>,
     /// The stored form of each entry that was found.
     pub entries: Vec<Vec<u8>>,
     /// `true` if a limit has kept entries out.
@@ -56,6 +58,12 @@ pub struct Lookup<'a> {
 }
 
 impl Lookup<'_> {
+    pub(super) fn note_places(&mut self, places: &[usize]) {
+        if matches!(self.query, StateQuery::Types) {
+            self.answer.places.push((self.operator.uid.clone(), places.to_vec()));
+        }
+    }
+
     /// Adds what the query asks of one state.
     pub(super) fn visit(
         &mut self,

@@ -480,6 +480,14 @@ impl<'a> StateVisitor<'a> {
         Ok(())
     }
 
+    /// Tells a query where the operator's stored rows have their columns, which depends on the job's past.
+    #[doc(hidden)]
+    pub fn note_places(&mut self, places: &[usize]) {
+        if let Mode::Read(lookup) = &mut self.0 {
+            lookup.note_places(places);
+        }
+    }
+
     fn elements(
         &mut self,
         name: &str,

@@ -12,7 +12,7 @@ mod local_channel;
 
 use super::channel_state::{ChannelStateDescriptor, ChannelStateWriter, SENT};
 use super::gate::Gate;
-use super::outputs::{Outputs, sample};
+use super::outputs::Outputs;
 use super::receiver::{Receive, Receiver, receive};
 use super::{ChannelSettings, EdgeParallelism, StreamPartitioner, Target};
 use crate::channel::{Batch, EdgeId, Record, Signal, StreamRecord};
@@ -40,8 +40,10 @@ pub struct Exchange<T, P: StreamPartitioner<T>, D> {
     local_target: u32,
     /// `true` while the local channel is blocked by barriers, or by restored records that are replayed first.
     waits: bool,
-    /// `true` while local records take the slow path only because a sample of them was requested.
-    samples_local: bool,
+    /// `true` while local records take the slow path only to be sampled or timed.
+    watches_local: bool,
+    /// The value of `local` at the last sample.
+    sampled_local: u64,
     /// Records and signals of the local channel that came while it was blocked; no more than one turn emits.
     waiting: VecDeque<Waiting<P::Local>>,
     /// `true` if records for this subtask are buffered first. The buffer is flushed before each signal and at the end
@@ -133,7 +135,8 @@ impl<T: Record, P: StreamPartitioner<T>, D> Exchange<T, P, D> {
             down,
             local_target: own_target,
             waits: false,
-            samples_local: false,
+            watches_local: false,
+            sampled_local: 0,
             waiting: VecDeque::new(),
             buffers_local,
             spare_buffer: Vec::new(),
@@ -240,6 +243,7 @@ where
         if let Signal::Barrier(barrier) = signal {
             self.start_channel_state(barrier)?;
         }
+        let _consumer = self.received.enter();
         Stage::signal(&mut self.down, signal)
     }
 
@@ -275,6 +279,7 @@ where
             match self.waiting.pop_front() {
                 None => return Ok(()),
                 Some(Waiting::Record(at, _, local)) => {
+                    let _consumer = self.received.enter();
                     self.local += 1;
                     self.down.collect(at, local)?;
                 }
@@ -337,7 +342,7 @@ where
     fn signal(&mut self, signal: Signal) -> Result {
         // No signal may overtake the buffered records.
         self.flush_local_buffer()?;
-        self.end_local_sample();
+        self.end_local_watch();
 
         if self.produces() {
             self.outputs.signal(signal);
@@ -347,7 +352,9 @@ where
         }
 
         if self.local_target == self.own_target {
-            return self.signal_local(signal);
+            self.signal_local(signal)?;
+            self.watch_local(self.received.timer.runs());
+            return Ok(());
         }
         match signal {
             // The barrier overtakes the records that wait, which become part of the checkpoint.
@@ -366,7 +373,7 @@ where
 
     fn overtake(&mut self, barrier: Barrier) -> Result {
         self.flush_local_buffer()?;
-        self.end_local_sample();
+        self.end_local_watch();
         self.outputs.overtake(barrier);
         self.overtake_input(barrier)?;
         self.down.overtake(barrier)
@@ -384,7 +391,7 @@ where
 
     fn turn(&mut self, turn: &mut Turn<'_>) -> Result {
         self.flush_local_buffer()?;
-        self.end_local_sample();
+        self.end_local_watch();
         let replays = self.replay()?;
 
         self.outputs.turn(turn, self.sent.sampling())?;
@@ -396,7 +403,9 @@ where
         }
 
         // A later vertex may have a subtask here even if this one has none.
+        let consumer = self.received.enter();
         self.down.turn(turn)?;
+        drop(consumer);
 
         // Later stages don't report that they have released a barrier, so each turn checks again.
         if self.waits {
@@ -418,11 +427,7 @@ where
             );
         }
 
-        // The fast path doesn't check for samples, so local records leave it until one is taken.
-        if self.sent.sampling().wanted() > 0 && self.local_target == self.own_target {
-            self.samples_local = true;
-            self.local_target = NO_SUBTASK;
-        }
+        self.watch_local(self.received.timer.is_planned());
         Ok(())
     }
 
@@ -434,6 +439,7 @@ where
         if let Delivery::Credit { from, records, window, buffers } = delivery {
             self.outputs.credit(*from, *records, *window, buffers);
         } else {
+            let _consumer = self.received.enter();
             self.take_delivery(edge, 0, delivery)?;
         }
         Ok(true)

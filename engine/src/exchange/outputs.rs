@@ -64,18 +64,6 @@ pub struct Outputs<T> {
 /// Value in `index` for a subtask to which no channel leads.
 const NO_CHANNEL: u32 = u32::MAX;
 
-/// The number of records that a sample takes from one batch. More from the same moment would add little.
-const SAMPLES_PER_BATCH: usize = 16;
-
-/// Adds records to a sample, spread evenly over `records`.
-#[cold]
-pub(super) fn sample<T: Record>(records: &[StreamRecord<T>], to: u32, sampling: &Sampling) {
-    let step = records.len().div_ceil(SAMPLES_PER_BATCH).max(1);
-    for record in records.iter().step_by(step) {
-        sampling.add(record.at.0, record.hash, to, &record.value);
-    }
-}
-
 impl<T: Record> Outputs<T> {
     /// Creates the channels from subtask `me` to the subtasks `to` of a consumer with `parallelism`.
     pub fn new(
@@ -303,9 +291,7 @@ impl<T: Record> Outputs<T> {
             batch.starved = std::mem::take(&mut channel.starved);
             let barrier = batch.barrier();
 
-            if sampling.wanted() > 0 {
-                sample(&batch.records, channel.to, sampling);
-            }
+            sampling.offer(&batch.records, channel.to);
 
             let message = Message::Batch { from: self.me, batch: batch as AnyBatch, barrier };
             let returned = outbox.send(self.edge, channel.to, message);

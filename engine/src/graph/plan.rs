@@ -16,6 +16,9 @@ pub struct Plan {
     /// Warnings about records that a restart may lose.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// `true` if the job takes checkpoints.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub checkpoints: bool,
 }
 
 /// A vertex of a plan.
@@ -68,14 +71,12 @@ impl Plan {
     pub(super) fn of(graph: &JobGraph) -> Self {
         let vertices = (0..graph.vertices.len() as u32).map(|id| {
             let vertex = &graph.vertices[id as usize];
-            let operators = vertex.operators.iter().map(|operator| {
-                let info = &graph.operators[operator.0 as usize];
-                PlanOperator {
+            let operators =
+                graph.shown_operators(VertexId(id)).into_iter().map(|info| PlanOperator {
                     name: info.name.clone(),
                     kind: info.kind.clone(),
                     uid: info.uid.clone(),
-                }
-            });
+                });
             let inputs = graph.edges_into(VertexId(id)).map(|input| {
                 let edge = &graph.edges[input.0 as usize];
                 PlanInput { from: edge.from.0, kind: edge.kind, unaligned: graph.overtakes(input) }
@@ -92,7 +93,12 @@ impl Plan {
             }
         });
 
-        Plan { job: graph.name.clone(), vertices: vertices.collect(), warnings: graph.warnings() }
+        Plan {
+            job: graph.name.clone(),
+            vertices: vertices.collect(),
+            warnings: graph.warnings(),
+            checkpoints: graph.settings.checkpoints.is_some(),
+        }
     }
 
     /// Returns the plan as indented JSON.

@@ -4,7 +4,7 @@ mod separation;
 mod validation;
 
 use super::resumption::Resumption;
-use super::{Check, Factory, GraphError, Job, Locking, Recovery, RegionBound};
+use super::{Check, Factory, GraphError, Job, Locking, Recovery, RegionBound, Views};
 use crate::channel::{EdgeId, EdgeKind, Record, Wire, wire};
 use crate::exchange::{Repartition, StreamPartitioner};
 use crate::graph::{Edge, JobSettings, OperatorId, OperatorInfo, TaskId, Vertex, VertexId};
@@ -48,6 +48,7 @@ pub struct GraphBuilder {
     pub(crate) gate: Option<SourceGate>,
     pub(crate) key_types: KeyTypes,
     pub(crate) separation: Separation,
+    pub(crate) views: Views,
     /// `true` if the user has chosen the job's number of key groups, even if it is the default one.
     has_named_key_groups: bool,
 }
@@ -95,6 +96,7 @@ impl GraphBuilder {
             uid: None,
             kind: kind.to_owned(),
             vertex,
+            is_hidden: false,
         });
         self.vertices[vertex.0 as usize].operators.push(id);
         id

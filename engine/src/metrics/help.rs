@@ -250,6 +250,10 @@ const HELP: &[(&str, &str)] = &[
     ("taskmanager.memory.total.bytes", "Bytes of memory that a TaskManager may use."),
     ("taskmanager.memory.used.bytes", "Bytes of memory that the processes of a TaskManager use."),
     ("taskmanager.slots", "Slots of a TaskManager."),
+    (
+        "vertex.busy.ratio",
+        "Share of the time in which its actors work on this vertex, and not on another.",
+    ),
     ("vertex.held", "1 while the controller slows the sources down because of this vertex."),
     ("vertex.pressure", "Pressure of a vertex from 0 to 1; above 0.9 it is critical."),
     ("vertex.pressure.cpu", "Share of the processor in use by the process."),
@@ -260,6 +264,7 @@ const HELP: &[(&str, &str)] = &[
     ("vertex.pressure.network", "Share of a vertex's output that waits for credit."),
     ("vertex.pressure.queue", "Share of a vertex's queue in use."),
     ("vertex.pressure.state", "Share of the memory for state in use."),
+    ("vertex.rejected.ratio", "Share of a vertex's latest records that became dead letters."),
     ("worker.memory.limit.bytes", "Memory that a worker may use."),
     ("worker.memory.resident.bytes", "Memory that a worker uses."),
     ("worker.memory.state.limit.bytes", "Part of a worker's memory that is for state."),

@@ -137,6 +137,11 @@ fn number(value: f64) -> String {
     }
 }
 
+/// Returns the name under which Prometheus knows a metric, and its description.
+pub fn name_and_help(sample: &MetricSample) -> (String, String) {
+    (family_name(PREFIX, sample), help_of(sample))
+}
+
 fn family_name(prefix: &str, sample: &MetricSample) -> String {
     let mut name = String::from(prefix);
     for segment in sample.scope.iter().chain([&sample.name]) {

@@ -1,11 +1,20 @@
 //! Live statistics of the edges, and samples of the records that take them.
 
+use super::text::{text_of, text_of_bytes};
+use crate::channel::{Record, StreamRecord};
+use crate::hash::random;
 use crate::sync::Mutex;
 use serde::{Deserialize, Serialize};
+use std::any::Any;
+use std::fmt;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 
-/// The bytes of a record's text that a sample keeps.
-const LONGEST_TEXT: usize = 1000;
+/// The most records that a sample takes from one batch. More from the same moment would add little.
+const MAX_SAMPLES_OF_BATCH: u64 = 16;
+
+/// The most records that wait for their reader. A sudden rise of the rate must not fill the memory.
+const MAX_WAITING_SAMPLES: usize = 400;
 
 /// The live statistics of one producer subtask at an edge.
 #[derive(Debug, Default)]
@@ -16,7 +25,7 @@ pub struct EdgeStats {
     pub credits: AtomicU64,
     /// Records that wait for credit or for their batch to fill.
     pub buffered: AtomicU64,
-    /// The requested sample of the edge's records.
+    /// The sample of the edge's records.
     pub sampling: Sampling,
 }
 
@@ -59,53 +68,97 @@ pub struct SampledRecord {
     pub to: u32,
     /// The record as JSON, cut off if it is long, or the reason why it can't be shown.
     pub value: String,
+    /// The key with the names of its columns, in SQL.
+    #[serde(default)]
+    pub key: Option<String>,
+    /// The number of records for which this one was taken.
+    #[serde(default)]
+    pub weight: u64,
 }
 
-/// A request for a sample of records, and the records that were taken for it.
+/// Shows records whose type doesn't have the names of their fields, such as the rows of SQL.
+pub trait RecordView: fmt::Debug + Send + Sync {
+    /// Returns a record as text; `None` if it has an unknown type.
+    fn record(&self, record: &dyn Any) -> Option<String>;
+
+    /// Returns the key of a record as text, if it has one.
+    fn key(&self, record: &dyn Any) -> Option<String>;
+}
+
+/// Takes one of every few records that a producer sends, whichever channel they take.
 #[derive(Debug, Default)]
 pub struct Sampling {
-    /// Records that are still wanted.
-    wanted: AtomicU32,
+    /// The mean distance between two sampled records; 0 if none is wanted.
+    stride: AtomicU32,
+    view: OnceLock<Arc<dyn RecordView>>,
     taken: Mutex<Vec<SampledRecord>>,
 }
 
 impl Sampling {
-    /// Asks for a sample of this many records, and forgets the last one.
-    pub fn request(&self, records: u32) {
-        self.take();
-        self.wanted.store(records, Relaxed);
+    /// Sets the mean distance between two sampled records. 0 ends the sample.
+    pub fn set_stride(&self, stride: u32) {
+        self.stride.store(stride, Relaxed);
     }
 
-    /// Returns the number of records that are still wanted.
+    /// Returns that distance.
     #[inline(always)]
-    pub fn wanted(&self) -> u32 {
-        self.wanted.load(Relaxed)
+    pub fn stride(&self) -> u32 {
+        self.stride.load(Relaxed)
     }
 
-    /// Adds a record, if one is still wanted.
-    #[cold]
-    pub fn add<T: Serialize>(&self, at: i64, hash: u64, to: u32, value: &T) {
-        // One atomic step, because another thread may withdraw the request at any time.
-        let counted = self.wanted.fetch_update(Relaxed, Relaxed, |wanted| wanted.checked_sub(1));
-        if counted.is_ok() {
-            self.insert([SampledRecord {
-                at: (at != i64::MIN).then_some(at),
-                hash,
-                to,
-                value: text_of(value),
-            }]);
+    /// Sets the way in which records are shown, once.
+    pub fn set_view(&self, view: Arc<dyn RecordView>) {
+        self.view.get_or_init(|| view);
+    }
+
+    /// Takes its share of the records for subtask `to`.
+    #[inline(always)]
+    pub(crate) fn offer<T: Record>(&self, records: &[StreamRecord<T>], to: u32) {
+        let stride = self.stride();
+        if stride > 0 {
+            self.choose(records, to, stride.into());
         }
     }
 
-    fn insert(&self, records: impl IntoIterator<Item = SampledRecord>) {
-        self.taken.lock().extend(records);
+    /// Chooses by chance, because keys and channels often take turns.
+    #[cold]
+    fn choose<T: Record>(&self, records: &[StreamRecord<T>], to: u32, stride: u64) {
+        let length = records.len() as u64;
+        let due = (length + random() % stride) / stride;
+        let count = due.min(MAX_SAMPLES_OF_BATCH);
+
+        for part in 0..count {
+            let index = part * length / count + random() % (length / count);
+            self.add(&records[index as usize], to, due * stride / count);
+        }
     }
 
-    /// Adds records that were taken in another process for this request.
+    /// Adds a record that stands for `weight` of them.
+    #[cold]
+    pub(crate) fn add<T: Record>(&self, record: &StreamRecord<T>, to: u32, weight: u64) {
+        if self.taken.lock().len() >= MAX_WAITING_SAMPLES {
+            return;
+        }
+
+        let view = self.view.get();
+        let shortened = |text: String| text_of_bytes(text.as_bytes());
+        let value = view.and_then(|view| view.record(&record.value)).map(shortened);
+        let sampled = SampledRecord {
+            at: (record.at.0 != i64::MIN).then_some(record.at.0),
+            hash: record.hash,
+            to,
+            value: value.unwrap_or_else(|| text_of(&record.value)),
+            key: view.and_then(|view| view.key(&record.value)).map(shortened),
+            weight,
+        };
+        self.taken.lock().push(sampled);
+    }
+
+    /// Adds records that were taken in another process.
     pub fn fill(&self, records: Vec<SampledRecord>) {
-        let wanted = self.wanted().saturating_sub(records.len() as u32);
-        self.wanted.store(wanted, Relaxed);
-        self.insert(records);
+        let mut taken = self.taken.lock();
+        taken.extend(records);
+        taken.truncate(MAX_WAITING_SAMPLES);
     }
 
     /// Removes and returns the records that were taken.
@@ -114,80 +167,38 @@ impl Sampling {
     }
 }
 
-/// Returns a value as JSON, cut off after [`LONGEST_TEXT`] bytes.
-fn text_of<T: Serialize>(value: &T) -> String {
-    let mut text = Bounded(Vec::new());
-    let written = serde_json::to_writer(&mut text, value);
-    let is_cut = text.0.len() >= LONGEST_TEXT;
-    let shown = String::from_utf8_lossy(&text.0).into_owned();
-
-    match written {
-        Ok(()) => shown,
-        // The cut may go through a character, which then appears as a replacement character.
-        Err(_) if is_cut => shown.trim_end_matches('\u{fffd}').to_owned() + "...",
-        Err(error) => format!("can't be shown as JSON: {error}"),
-    }
-}
-
-/// Takes a limited number of bytes and refuses all others, so that a huge record costs no more than a small one.
-struct Bounded(Vec<u8>);
-
-impl std::io::Write for Bounded {
-    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-        // Once this is 0, `write_all` fails, which stops the serializer.
-        let taken = bytes.len().min(LONGEST_TEXT - self.0.len());
-        self.0.extend(&bytes[..taken]);
-        Ok(taken)
-    }
-
-    fn flush(&mut self) -> std::io::Result<()> {
-        Ok(())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::collections::BTreeMap;
+    use crate::time::Timestamp;
+
+    fn batch(length: u64) -> Vec<StreamRecord<u64>> {
+        (0..length).map(|value| StreamRecord { at: Timestamp::MIN, hash: 7, value }).collect()
+    }
 
     #[test]
-    fn a_sample_ends_with_the_number_that_was_asked_for() {
+    fn the_samples_of_each_channel_weigh_as_much_as_its_records() {
         let sampling = Sampling::default();
-        sampling.add(1, 0, 0, &"nobody asked");
-        assert_eq!(sampling.take(), []);
-        sampling.request(2);
-        for n in 0..5 {
-            sampling.add(n, 7, 1, &n);
+        sampling.offer(&batch(100), 0);
+        assert_eq!(sampling.take(), [], "nobody has asked");
+
+        sampling.set_stride(10);
+        sampling.offer(&batch(0), 0);
+        sampling.offer(&batch(30), 0);
+        sampling.offer(&batch(1600), 1);
+
+        let mut weights = [0, 0];
+        for record in sampling.take() {
+            weights[record.to as usize] += record.weight;
         }
-        let taken = sampling.take();
-        let values: Vec<_> = taken.iter().map(|record| record.value.as_str()).collect();
-        assert_eq!((values, sampling.wanted()), (vec!["0", "1"], 0));
+        assert_eq!(weights, [30, 1600]);
     }
 
     #[test]
-    fn a_request_that_is_withdrawn_while_a_record_is_added_stays_withdrawn() {
+    fn samples_that_nobody_takes_do_not_pile_up() {
         let sampling = Sampling::default();
-        std::thread::scope(|scope| {
-            let requests = scope.spawn(|| {
-                for _ in 0..20_000 {
-                    sampling.request(1);
-                    sampling.request(0);
-                    // More than one look, so that a record that is being added can still change the number.
-                    assert!((0..100).all(|_| sampling.wanted() == 0));
-                }
-            });
-            while !requests.is_finished() {
-                sampling.add(0, 0, 0, &0);
-            }
-        });
-    }
-
-    #[test]
-    fn long_records_are_cut_and_impossible_ones_explained() {
-        let long = text_of(&"é".repeat(LONGEST_TEXT));
-        assert!(long.ends_with("é..."), "{long}");
-        assert!(long.len() < LONGEST_TEXT + 4);
-        let keys = BTreeMap::from([((1, 2), 3)]);
-        assert!(text_of(&keys).contains("can't be shown"), "{}", text_of(&keys));
+        sampling.set_stride(1);
+        (0..1000).for_each(|_| sampling.offer(&batch(3), 0));
+        assert_eq!(sampling.take().len(), MAX_WAITING_SAMPLES);
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::build::OpenContext;
 use crate::clock::Clock;
-use crate::observe::SubtaskStats;
+use crate::observe::{RejectionLog, SubtaskStats};
 use crate::origin::{KeptOrigin, RecordOrigin};
 use crate::side::{SideBuffer, SideOutput};
 use crate::time::Timestamp;
@@ -37,6 +37,7 @@ pub(crate) struct DeadLetterOutput<T> {
     origin: RecordOrigin,
     clock: Clock,
     stats: Arc<SubtaskStats>,
+    log: RejectionLog,
 }
 
 impl<T> Default for DeadLetterOutput<T> {
@@ -47,6 +48,7 @@ impl<T> Default for DeadLetterOutput<T> {
             origin: RecordOrigin::default(),
             clock: Clock::System,
             stats: Arc::default(),
+            log: RejectionLog::default(),
         }
     }
 }
@@ -60,6 +62,12 @@ impl<T: 'static> DeadLetterOutput<T> {
             origin: context.origin(),
             clock: context.clock(),
             stats: context.stats(),
+            // A sink that hosts an operator logs its letters itself, with their records.
+            log: if context.is_of_sink() {
+                RejectionLog::default()
+            } else {
+                context.rejection_log()
+            },
         }
     }
 
@@ -88,6 +96,7 @@ impl<T: 'static> DeadLetterOutput<T> {
         (reason, attempts): (String, u32),
     ) {
         self.stats.dead_letters.fetch_add(1, Relaxed);
+        self.log.add(&reason, None, || origin.clone());
 
         let letter = DeadLetter {
             record,

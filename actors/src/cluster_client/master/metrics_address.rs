@@ -1,7 +1,7 @@
 //! Serves the metrics of a job at the address that its user has chosen, beside the one for JobManagers.
 
 use crate::checkpoints::handover::HandoverBoard;
-use crate::http::{HttpSettings, HttpSocket};
+use crate::http::{Dashboard, HttpSettings, HttpSocket};
 use crate::monitoring::telemetry::Telemetry;
 use crate::system::pause::pause;
 use std::sync::Arc;
@@ -60,6 +60,8 @@ fn run(settings: &HttpSettings, telemetry: Telemetry, handover: Option<&Handover
     let socket = bind(settings, handover)?;
     tracing::info!("serving the job's metrics at {}", socket.address());
 
+    // Changes go through the JobManagers, which know the roles of their callers.
+    let dashboard = Dashboard::new(telemetry);
     let system = actix_rt::System::new();
-    system.block_on(async { socket.serve(telemetry)?.await }).map_err(Error::external)
+    system.block_on(async { socket.serve_dashboard(dashboard)?.await }).map_err(Error::external)
 }

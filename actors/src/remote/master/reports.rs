@@ -18,6 +18,7 @@ impl WorkerConnection {
         for edge in report.edges {
             self.publish_edge(edge, &current.telemetry);
         }
+        current.telemetry.stats.probes.merge(report.probes);
 
         let cpu = Duration::from_nanos(report.cpu_ns);
         let workers = &current.telemetry.workers;
@@ -32,7 +33,7 @@ impl WorkerConnection {
         }
     }
 
-    /// Publishes the metrics of an edge. Requests records from the worker if a reader wants a sample.
+    /// Publishes the metrics of an edge. Tells the worker if it is to sample more or fewer records.
     fn publish_edge(&self, edge: EdgeReport, telemetry: &Telemetry) {
         let stats = telemetry.stats.edge(edge.edge, edge.producer);
         stats.show(&edge.snapshot);
@@ -40,12 +41,12 @@ impl WorkerConnection {
             stats.sampling.fill(edge.sampled);
         }
 
-        let records = stats.sampling.wanted();
-        if records > 0 {
+        let stride = stats.sampling.stride();
+        if stride != edge.stride {
             self.send(&ToWorker::SampleRecords {
                 edge: edge.edge,
                 producer: edge.producer,
-                records,
+                stride,
             });
         }
     }

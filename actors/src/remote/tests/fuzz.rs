@@ -99,6 +99,7 @@ fn control_frames(job: &Job) -> [Vec<u8>; 5] {
         restored: None,
         begun,
         checkpoints: true,
+        shows_records: false,
         rehearsal: None,
     }));
     let order = ToWorker::Order {
@@ -117,6 +118,7 @@ fn control_frames(job: &Job) -> [Vec<u8>; 5] {
         attempt: 1,
         subtasks: Vec::new(),
         edges: Vec::new(),
+        probes: Default::default(),
         cpu_ns: 1,
         memory: 0.5,
         alignment: vec![("group".to_owned(), Timestamp(1))],

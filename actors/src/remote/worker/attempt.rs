@@ -5,6 +5,7 @@ use super::peer_reader::PeerReader;
 use super::peers::{Peer, PeerHello};
 use super::reporter::Reporter;
 use crate::checkpoints::checkpointing::restore_job;
+use crate::monitoring::job_stats::show_records;
 use crate::network::frame::{Link, RemoteSubtask};
 use crate::network::protocol::{AttemptOrder, RegionOrder, WorkerState};
 use crate::remote::connection::Acceptor;
@@ -49,6 +50,9 @@ impl Worker {
         self.attempt.set(order.number);
         self.stats.reset();
         self.stats.alignment.distribute();
+        if order.shows_records {
+            show_records(&self.job, &self.stats, order.workers.len() as u32);
+        }
 
         // The settings are those of a machine, whose workers share them.
         let workers = order.workers_on_machine_of(self.assignment.worker);

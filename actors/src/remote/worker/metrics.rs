@@ -30,6 +30,7 @@ impl Worker {
 
             let are_metrics_due = count % REPORTS_PER_METRICS == 0;
             if are_metrics_due {
+                self.stats.probes.begin_second();
                 let mut samples = samples(&self.metrics, &self.state);
                 samples.extend(self.publish_memory());
                 send(&master, &ToMaster::Metrics(samples));
@@ -61,6 +62,7 @@ impl Worker {
                         producer: producer as u32,
                         snapshot: end.snapshot(),
                         sampled: end.sampling.take(),
+                        stride: end.sampling.stride(),
                     })
             });
 
@@ -68,6 +70,7 @@ impl Worker {
                 attempt,
                 subtasks: subtasks.map(|s| report_subtask(s, &stats, now)).collect(),
                 edges: edges.collect(),
+                probes: stats.probes.take_report(),
                 memory: 0.0,
                 cpu_ns: cpu_time().as_nanos() as u64,
                 alignment: stats.alignment.least(),

@@ -10,6 +10,7 @@ use std::time::Duration;
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::checkpoint::codec;
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::observe::RecordTap;
 use tidegate_engine::origin::RecordOrigin;
 use tidegate_engine::source::SourceReader;
 use tidegate_engine::stage::{Collector, Poll};
@@ -23,6 +24,7 @@ pub struct BlockReader<F: BlockFormat> {
     events: Receiver<Event<F::Header>>,
     current: Option<Fetched<F::Header>>,
     bad: BadRecords,
+    tap: RecordTap,
     /// The reason for the first bad record of the current file.
     first_reason: Option<String>,
     origin: RecordOrigin,
@@ -52,6 +54,7 @@ impl<F: BlockFormat> BlockReader<F> {
             splits: splits.into(),
             current: None,
             bad,
+            tap: context.record_tap(),
             first_reason: None,
             origin: context.origin(),
         })
@@ -115,6 +118,9 @@ impl<F: BlockFormat> BlockReader<F> {
         let step = match decoded {
             Decoded::Record(record) => {
                 split.has_good_record = true;
+                if self.tap.is_wanted() {
+                    self.tap.show(raw, self.origin.describe());
+                }
                 out.collect(Timestamp::MIN, record)?;
                 Step::Emitted
             }

@@ -11,6 +11,7 @@ use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::sync::Arc;
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::observe::RecordTap;
 
 /// The format of a [`PartitionedFileSink`](super::PartitionedFileSink) with an [`Encode`].
 pub struct TextOut<E>(pub(crate) E);
@@ -47,10 +48,11 @@ pub struct TextRows<E, P> {
     files: Vec<OpenFile<E>>,
     bytes: usize,
     path: String,
+    tap: RecordTap,
 }
 
 impl<E, P> TextRows<E, P> {
-    pub(super) fn new<T>(prototype: E, begun: Vec<u8>, partitioner: P) -> Self
+    pub(super) fn new<T>(prototype: E, begun: Vec<u8>, partitioner: P, tap: RecordTap) -> Self
     where
         E: Encode<T>,
     {
@@ -62,6 +64,7 @@ impl<E, P> TextRows<E, P> {
             files: Vec::new(),
             bytes: 0,
             path: String::new(),
+            tap,
         }
     }
 }
@@ -86,6 +89,9 @@ impl<T, E: Encode<T>, P: Partitioner<T>> Gather<T> for TextRows<E, P> {
         file.has_new_records = true;
 
         let added = file.bytes.len() - before;
+        if added > 0 {
+            self.tap.offer_bytes(&file.bytes[before..]);
+        }
         partitions.grow(partition, 1, added as u64);
         self.bytes += added;
         Ok(self.bytes >= SEGMENT_BYTES)

@@ -19,6 +19,7 @@ use std::marker::PhantomData;
 use std::time::Duration;
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::observe::RecordTap;
 use tidegate_engine::origin::RecordOrigin;
 use tidegate_engine::source::SourceReader;
 use tidegate_engine::stage::{Collector, Poll};
@@ -41,6 +42,7 @@ pub struct ParquetReader<T> {
     /// A batch, and its next row.
     current: Option<(Fetched, usize)>,
     bad: BadRecords,
+    tap: RecordTap,
     origin: RecordOrigin,
     finished_bytes: u64,
     total_bytes: u64,
@@ -75,6 +77,7 @@ impl<T: DeserializeOwned> ParquetReader<T> {
             _alive,
             current: None,
             bad,
+            tap: context.record_tap(),
             origin: context.origin(),
             record: PhantomData,
         })
@@ -123,6 +126,9 @@ impl<T: DeserializeOwned> ParquetReader<T> {
             let tree = tree_of(&fetched, row, is_tuple);
             match tree.read(true) {
                 Ok(record) => {
+                    if self.tap.is_wanted() {
+                        self.tap.show(text_of(&tree).as_bytes(), self.origin.describe());
+                    }
                     out.collect(Timestamp::MIN, record)?;
                     emitted += 1;
                 }
@@ -151,13 +157,16 @@ impl<T: DeserializeOwned> ParquetReader<T> {
             )));
         }
 
-        let raw = row
-            .read::<serde_json::Value>(true)
-            .map_or_else(|_| format!("{row:?}"), |json| json.to_string());
+        let raw = text_of(row);
         self.bad.add(&misfit.describe("column"), raw.as_bytes(), raw.len() as u64, || {
             self.origin.describe().unwrap_or_default()
         })
     }
+}
+
+#[cold]
+fn text_of(row: &Tree<'_>) -> String {
+    row.read::<serde_json::Value>(true).map_or_else(|_| format!("{row:?}"), |json| json.to_string())
 }
 
 fn tree_of(fetched: &Fetched, row: usize, is_tuple: bool) -> Tree<'_> {

@@ -121,8 +121,8 @@ impl<T: 'static, E: Encode<T>> FillBuffer<T> for RollingEncoder<E> {
         };
 
         let before = buffer.items.len();
-        self.encode
-            .encode(&record, &mut buffer.items)
+        buffer
+            .append(|bytes| self.encode.encode(&record, bytes))
             .map_err(|reason| Error::user(format_args!("a record can't be written: {reason}")))?;
         current.bytes += (buffer.items.len() - before) as u64;
         current.records += 1;

@@ -26,11 +26,7 @@ impl LineNumbers {
     /// Describes a position: its line, or its offset if the line is too far away to be counted.
     pub(super) fn describe(&self, mark: &FileMark, line: u64, offset: u64) -> String {
         let line = if mark.ranged { self.line_at(mark, offset) } else { Some(line) };
-        match line {
-            Some(line) if mark.form.is_array => format!("record {line} of {}", mark.name),
-            Some(line) => format!("{}:{line}", mark.name),
-            None => format!("{}@{offset}", mark.name),
-        }
+        describe(mark, line, offset)
     }
 
     fn line_at(&self, mark: &FileMark, offset: u64) -> Option<u64> {
@@ -45,6 +41,20 @@ impl LineNumbers {
         counted.lines += count_lines(mark, counted.offset, offset).ok()?;
         counted.offset = offset;
         Some(counted.lines + 1)
+    }
+}
+
+/// Describes a position without reading the file. In a range, that gives the offset instead of the line.
+#[cold]
+pub(super) fn describe_quickly(mark: &FileMark, line: u64, offset: u64) -> String {
+    describe(mark, (!mark.ranged).then_some(line), offset)
+}
+
+fn describe(mark: &FileMark, line: Option<u64>, offset: u64) -> String {
+    match line {
+        Some(line) if mark.form.is_array => format!("record {line} of {}", mark.name),
+        Some(line) => format!("{}:{line}", mark.name),
+        None => format!("{}@{offset}", mark.name),
     }
 }
 

@@ -129,7 +129,7 @@ where
         let progress = ReadPositions::new(&splits).with_names_of(listing.as_ref());
         let fetcher = Fetcher::start(Work { splits, options, follow, listing }, context.waker())?;
         let bad = self.on_error.open_in(context)?;
-        Ok(FileReader::new(
+        let reader = FileReader::new(
             self.format.clone(),
             options,
             context.waker(),
@@ -137,7 +137,8 @@ where
             progress,
             bad.share(Some(self.skipped.clone())),
             context.origin(),
-        ))
+        );
+        Ok(reader.with_tap(context.record_tap()))
     }
 
     fn bounded(&self) -> bool {

@@ -2,7 +2,7 @@
 
 use super::fetch::{Block, Event, Extent, Fetcher, FileMark, Oversized};
 use super::good_rows::{Rows, Search};
-use super::line_numbers::LineNumbers;
+use super::line_numbers::{LineNumbers, describe_quickly};
 use super::read_options::ReadOptions;
 use super::text::cutter::{Cutter, Rules, trimmed};
 use super::text::form::Form;
@@ -14,6 +14,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::observe::RecordTap;
 use tidegate_engine::origin::RecordOrigin;
 use tidegate_engine::source::SourceReader;
 use tidegate_engine::stage::{Collector, Poll};
@@ -32,6 +33,7 @@ pub struct FileReader<F> {
     framing: Framing,
     fetcher: Option<Fetcher>,
     bad: BadRecords,
+    tap: RecordTap,
     progress: ReadPositions,
     extent: Extent,
     block: Option<Block>,
@@ -67,6 +69,7 @@ impl<F: Format> FileReader<F> {
             framing: options.rules.framing,
             fetcher: Some(fetcher),
             bad,
+            tap: RecordTap::default(),
             resumed: progress.resumed(),
             progress,
             extent,
@@ -80,6 +83,11 @@ impl<F: Format> FileReader<F> {
             waker,
             has_caught_up: false,
         }
+    }
+
+    pub(crate) fn with_tap(mut self, tap: RecordTap) -> Self {
+        self.tap = tap;
+        self
     }
 
     /// Receives the next event from the thread. Returns the result of the poll if there are no records to parse.
@@ -290,6 +298,9 @@ impl<F: Format> FileReader<F> {
             };
             match decoded {
                 Ok(Some(item)) => {
+                    if self.tap.is_wanted() {
+                        self.tap.show(record, Some(describe_quickly(&block.mark, line, offset)));
+                    }
                     out.collect(Timestamp::MIN, item)?;
                     emitted += 1;
                 }

@@ -1,6 +1,8 @@
 //! Records on their way to Kafka, and the format in which a buffer holds many of them.
 
+use crate::kafka::sample::show_message;
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::observe::RecordTap;
 
 /// A record that a serializer fills in. At first it has no key, value or headers. By default it goes to the sink's
 /// topic, to the partition of its key, with the event time as its timestamp.
@@ -41,6 +43,13 @@ impl KafkaRecord {
             self.value = Some(emptied(&mut self.spare));
         }
         self.value.get_or_insert_default()
+    }
+
+    #[inline]
+    pub(super) fn offer_to(&self, tap: &RecordTap) {
+        if tap.is_wanted() {
+            show_message(tap, self.key.as_deref(), self.value.as_deref(), None);
+        }
     }
 
     pub(super) fn is_tombstone(&self) -> bool {

@@ -4,6 +4,7 @@ use super::formats::FieldEncoder;
 use super::record::{KafkaRecord, MAX_HEADERS};
 use super::settings::{MAX_TOPIC_NAME_LENGTH, SinkSettings, is_in_topic_names};
 use std::sync::Arc;
+use tidegate_engine::observe::RecordTap;
 use tidegate_engine::time::Timestamp;
 
 /// Writes values as bytes. A closure `|value, into| { into.extend(..); Ok(()) }` is a serializer too.
@@ -65,6 +66,7 @@ pub(super) struct Encoder<T> {
     choose: Option<(Choose<T>, i32)>,
     /// These run after the serializer.
     pub(super) formats: Vec<FieldEncoder<T>>,
+    pub(super) tap: RecordTap,
     record: KafkaRecord,
     longest: usize,
     max_value_bytes: usize,
@@ -105,6 +107,7 @@ impl<T: 'static> Encoder<T> {
             serializer,
             choose,
             formats: Vec::new(),
+            tap: RecordTap::default(),
             record: KafkaRecord::default(),
             longest: settings.message_max_bytes().saturating_sub(FORMAT_OVERHEAD_BYTES),
             max_value_bytes: settings.max_value_bytes(),
@@ -152,6 +155,7 @@ impl<T: 'static> Encoder<T> {
         }
         self.check_topic()?;
         self.check_length()?;
+        self.record.offer_to(&self.tap);
         self.record.write(into);
         Ok(())
     }

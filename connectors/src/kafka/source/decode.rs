@@ -6,12 +6,14 @@ use super::settings::EventTime;
 use super::split::Split;
 use crate::dead_letters::BadRecords;
 use crate::format::Decoded;
+use crate::kafka::sample::show_message;
 use crate::letter_line::RawRecord;
 use rdkafka::message::OwnedMessage;
 use std::collections::VecDeque;
 use tidegate_engine::clock::Clock;
 use tidegate_engine::error::Result;
 use tidegate_engine::metrics::{Counter, Histogram, Meter, MetricGroup};
+use tidegate_engine::observe::RecordTap;
 use tidegate_engine::origin::RecordOrigin;
 use tidegate_engine::stage::Collector;
 use tidegate_engine::time::Timestamp;
@@ -31,6 +33,7 @@ pub(super) struct Decoding<D> {
     pub(super) deserializer: D,
     pub(super) event_time: EventTime,
     pub(super) bad: BadRecords,
+    pub(super) tap: RecordTap,
     /// The origin of the current record.
     pub(super) origin: RecordOrigin,
     /// `true` if `auto.offset.reset` allows to continue at another offset when the saved one was deleted.
@@ -96,6 +99,10 @@ impl<D: Deserializer> Decoding<D> {
             at.and_then(|at| self.deserializer.decode_record(&record).map(|item| (at, item)));
         let outcome = match decoded {
             Decoded::Record((at, item)) => {
+                if self.tap.is_wanted() {
+                    let origin = position_of(split, &record);
+                    show_message(&self.tap, record.key(), record.value(), Some(origin));
+                }
                 let own = self
                     .deserializer
                     .time_in_last_record()
@@ -157,8 +164,11 @@ impl<D: Deserializer> Decoding<D> {
             key: record.key(),
             headers: record.headers().collect(),
         };
-        self.bad.add_record(reason, raw, || {
-            format!("{}[{}]@{}", split.topic, split.partition, record.offset())
-        })
+        self.bad.add_record(reason, raw, || position_of(split, record))
     }
+}
+
+#[cold]
+fn position_of(split: &Split, record: &ConsumerRecord<'_>) -> String {
+    format!("{}[{}]@{}", split.topic, split.partition, record.offset())
 }

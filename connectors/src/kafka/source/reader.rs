@@ -95,6 +95,7 @@ impl<D: Deserializer> KafkaReader<D> {
                 deserializer,
                 event_time: source.event_time.clone(),
                 bad,
+                tap: context.record_tap(),
                 origin,
                 resets,
                 turn: Turn::default(),

@@ -18,6 +18,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::error::Result;
+use tidegate_engine::observe::RecordTap;
 use tidegate_engine::origin::RecordOrigin;
 use tidegate_engine::stage::Collector;
 use tidegate_engine::time::Timestamp;
@@ -52,6 +53,7 @@ pub(super) struct Follower<R> {
     pub snapshot_rows: u64,
     decoders: Vec<Decode<R>>,
     waker: Waker,
+    tap: RecordTap,
     parser: LogicalReplicationParser,
     /// The number and the latest shape of each table, by its id in the database.
     relations: BTreeMap<u32, (usize, Rc<Shape>)>,
@@ -79,6 +81,7 @@ impl<R> Follower<R> {
             snapshot_rows: 0,
             decoders,
             waker: context.waker(),
+            tap: context.record_tap(),
             parser: LogicalReplicationParser::with_protocol_version(1),
             relations: BTreeMap::new(),
             transaction: Transaction::default(),
@@ -278,6 +281,11 @@ impl<R> Follower<R> {
         match (self.decoders[table])(&shape.key_of(row), fields.as_ref()) {
             Ok(record) => {
                 self.emitted += 1;
+                if self.tap.is_wanted() {
+                    let kind = if effect == Effect::Delete { "deleted: " } else { "" };
+                    let text = format!("{kind}{}", shape.json_of(row));
+                    self.tap.show(text.as_bytes(), self.origin.describe());
+                }
                 out.collect(Timestamp(self.transaction.committed_millis), record)
             }
             Err(misfit) => self.reject_row(shape, row, &misfit),

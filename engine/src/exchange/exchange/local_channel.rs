@@ -7,13 +7,17 @@
 //! or restored records are still replayed. Its records are persisted from the moment that the gate forwards an
 //! unaligned barrier until the channel's own barrier comes.
 
-use super::{Exchange, Receive, Receiver, Waiting, receive, sample};
+use super::{Exchange, NO_SUBTASK, Receive, Receiver, Waiting, receive};
 use crate::channel::{Record, Signal, StreamRecord};
 use crate::checkpoint::Barrier;
 use crate::error::Result;
 use crate::exchange::StreamPartitioner;
+use crate::hash::random;
 use crate::stage::{Collector, Stage};
 use crate::time::Timestamp;
+
+/// A sample is one of about this many next records. The first record of each turn may always have the same key.
+const SAMPLE_SPREAD: u64 = 16;
 
 impl<T, P, D> Exchange<T, P, D>
 where
@@ -103,11 +107,43 @@ where
         self.forward_barriers()
     }
 
-    /// Lets local records take the direct path again after some were sampled.
+    /// Takes local records off the direct path, which has no checks, if they must be timed or sampled.
+    pub(super) fn watch_local(&mut self, is_timed: bool) {
+        if self.sent.sampling().stride() == 0 {
+            self.sampled_local = self.local;
+        }
+
+        let is_direct =
+            self.local_target == self.own_target && self.has_local_channel() && !self.buffers_local;
+        if is_direct && (is_timed || self.is_sample_due()) {
+            self.watches_local = true;
+            self.local_target = NO_SUBTASK;
+        }
+    }
+
+    fn is_sample_due(&self) -> bool {
+        let stride = u64::from(self.sent.sampling().stride());
+        stride > 0 && self.local + 1 >= self.sampled_local + stride
+    }
+
+    /// Adds a local record to the sample if it is its turn.
+    fn sample_local(&mut self, at: Timestamp, hash: u64, local: P::Local) -> P::Local {
+        let weight = self.local + 1 - self.sampled_local;
+        if !self.is_sample_due() || !random().is_multiple_of(weight.min(SAMPLE_SPREAD)) {
+            return local;
+        }
+
+        let record = StreamRecord { at, hash, value: P::drop_key(local) };
+        self.sent.sampling().add(&record, self.placement.me, weight);
+        self.sampled_local += weight;
+        self.partition.restore_key(hash, record.value)
+    }
+
+    /// Lets local records take the direct path again.
     #[inline(always)]
-    pub(super) fn end_local_sample(&mut self) {
+    pub(super) fn end_local_watch(&mut self) {
         // Records that are blocked or must be saved stay on the slow path.
-        if std::mem::take(&mut self.samples_local) && !self.waits && !self.must_persist_local() {
+        if std::mem::take(&mut self.watches_local) && !self.waits && !self.must_persist_local() {
             self.local_target = self.own_target;
         }
     }
@@ -126,10 +162,8 @@ where
         let mut records = std::mem::take(&mut self.spare_buffer);
         self.outputs.swap_local_buffer(&mut records);
 
-        if self.samples_local {
-            sample(&records, me, self.sent.sampling());
-            self.end_local_sample();
-        }
+        self.sent.sampling().offer(&records, me);
+        let _consumer = self.received.enter();
 
         // Records of an open channel need none of the checks in `collect_local`.
         if self.local_target == me {
@@ -167,17 +201,18 @@ where
             return Ok(());
         }
 
-        if self.samples_local {
-            let value = P::drop_key(local);
-            let to = self.placement.me;
-            let sampling = self.sent.sampling();
-            sampling.add(at.0, hash, to, &value);
-            local = self.partition.restore_key(hash, value);
-            // One record of each turn: neighbours are often alike.
-            self.end_local_sample();
+        if self.watches_local {
+            local = self.sample_local(at, hash, local);
+        }
+        self.local += 1;
+
+        // Slow operators have few turns, and few records in each. So a small stride lets all of them come here.
+        let is_dense = (1..=SAMPLE_SPREAD).contains(&self.sent.sampling().stride().into());
+        if !self.received.timer.runs() && !self.is_sample_due() && !is_dense {
+            self.end_local_watch();
         }
 
-        self.local += 1;
+        let _consumer = self.received.enter();
         self.down.collect(at, local)
     }
 

@@ -5,6 +5,7 @@ use crate::constants::{DEFAULT_MAX_PARALLELISM, MOST_KEY_GROUPS};
 use crate::graph::{
     JobGraph, JobSettings, OperatorId, SOURCE_KIND, TaskId, TaskSpec, Vertex, VertexId,
 };
+use crate::job::Views;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -39,7 +40,21 @@ impl GraphBuilder {
             bound: self.bound.clone(),
             has_exclusive_source: self.has_exclusive_source,
             resumption: self.resumption.clone(),
+            views: Arc::new(self.complete_views()),
         })
+    }
+
+    /// Gives each edge the view of the nearest operator before it that has one.
+    fn complete_views(&self) -> Views {
+        let mut views = self.views.clone();
+        for (edge, origin) in &self.separation.origins {
+            let mut before =
+                std::iter::successors(Some(origin), |id| self.separation.parents.get(id));
+            if let Some(view) = before.find_map(|id| self.views.records.get(id)) {
+                views.edges.insert(*edge, view.clone());
+            }
+        }
+        views
     }
 
     /// Returns the graph with every parallelism known, even if it can't run. It has no tasks yet.

@@ -18,7 +18,7 @@ pub(super) fn list(cluster: &ClusterArgs, job: &str, as_json: bool) -> Result<St
     }
 
     let mut table = Table::new(&["operator", "state", "key", "value"]);
-    for StateDescription { operator, state, key, value } in states {
+    for StateDescription { operator, state, key, value, .. } in states {
         table.row([operator, state, key.unwrap_or_default(), value]);
     }
     Ok(table.render())

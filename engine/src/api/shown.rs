@@ -1,0 +1,42 @@
+//! The look of a stream on the dashboard.
+
+use super::stream::DataStream;
+use super::upstream::Upstream;
+use crate::graph::OperatorId;
+use crate::job::Views;
+use crate::operators::Sampled;
+use serde::Serialize;
+
+impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
+    /// Passes all records on, and shows some as JSON on the dashboard of a job with `--show-records`.
+    ///
+    /// ```
+    /// use tidegate::{prelude::*, testing};
+    ///
+    /// let cents = testing::run(1, |env| {
+    ///     env.source("euros", Values::new([3, 4])).map(|euros| euros * 100).sampled().name("cents")
+    /// })?;
+    /// assert_eq!(cents.values(), [300, 400]);
+    /// # Ok::<(), Error>(())
+    /// ```
+    pub fn sampled(self) -> DataStream<T, impl Upstream<Out = T>>
+    where
+        T: Serialize,
+    {
+        self.install("sampled", Sampled::default())
+    }
+
+    /// Leaves the last operator out of plans, and out of the name of its vertex.
+    #[doc(hidden)]
+    pub fn hidden(self) -> Self {
+        self.graph.edit(|g| g.operator_mut(self.position.operator).is_hidden = true);
+        self
+    }
+
+    /// Changes the views of the job. `edit` also gets the last operator.
+    #[doc(hidden)]
+    pub fn edit_views(self, edit: impl FnOnce(&mut Views, OperatorId)) -> Self {
+        self.graph.edit(|g| edit(&mut g.views, self.position.operator));
+        self
+    }
+}
