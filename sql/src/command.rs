@@ -48,6 +48,10 @@ struct Arguments {
     #[arg(long, conflicts_with = "jobmanager")]
     check: bool,
 
+    /// Refuse what a cluster can't run; a JobManager checks scripts with this
+    #[arg(long, hide = true)]
+    for_cluster: bool,
+
     #[command(flatten, next_help_heading = "Options of the job")]
     job: EnvArgs,
 }
@@ -80,13 +84,16 @@ pub fn main() -> ExitCode {
 }
 
 fn run(arguments: Arguments, words: Vec<OsString>) -> Result {
-    let Arguments { script: argument, format, escape_formulas, check, mut job } = arguments;
+    let Arguments { script: argument, format, escape_formulas, check, for_cluster, mut job } =
+        arguments;
     let text = read_script(&argument)?;
-    let script = Script::read(&text, Functions::built_in(), Vec::new())?;
+    // `main` has put a space before a comment at the start.
+    let written = text.strip_prefix(' ').filter(|rest| rest.starts_with("--")).unwrap_or(&text);
+    let script = Script::read(written, Functions::built_in(), Vec::new())?;
 
-    let is_submitted = job.jobmanager.is_some();
+    let is_submitted = job.jobmanager.is_some() || for_cluster;
     let has_other_processes = is_submitted || job.workers.is_some();
-    if has_other_processes && let Some(option) = &script.literal_secret {
+    if has_other_processes && let Some(option) = script.literal_secrets.first() {
         let message = format!(
             "others could read '{}' in the job's arguments; write '${{VARIABLE}}' for the password, and export that",
             option.name
@@ -111,7 +118,7 @@ fn run(arguments: Arguments, words: Vec<OsString>) -> Result {
     plan.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
 
     let first_target = plan.inserts.first().map(|(table, _)| table.name.clone());
-    let mut builder = Builder::new(&env, &script.settings, String::new());
+    let mut builder = Builder::new(&env, &script, String::new());
     if let Some(answer) = builder.add(plan, Default::default())? {
         // A LIMIT must not end the input of other statements.
         let stop = first_target.is_none().then(|| builder.stop.clone());

@@ -8,11 +8,14 @@ use crate::operators::rejects::Rejects;
 use crate::operators::stateful::{Logic, Stateful};
 use crate::operators::windows::{self, Shape, Window};
 use crate::plan::{Answer, Flow, Node, Plan, Scan};
-use crate::row::{RowChange, Value, types};
+use crate::row::{RowChange, Value, text, types};
+use crate::script::Script;
 use crate::settings::Settings;
+use crate::shown::{self, state::StateTable};
 use crate::tables::source::{Reading, Stop};
 use crate::tables::{Rows, Table, watermarks};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use tidegate::graph::Identity;
 use tidegate::operator::Either;
 use tidegate::prelude::*;
@@ -20,8 +23,14 @@ use tidegate::window::Windowed;
 use tidegate_connectors::dead_letters::{RejectedRow, RejectedRows};
 use tidegate_engine::graph::JobGraph;
 
+/// The characters of a clause that the name of its operator has.
+const MAX_NAME_CHARS: usize = 48;
+
 /// Returns some columns of a stream that a program has made a table.
 pub type ProgramTable = Box<dyn FnOnce(&[usize]) -> Rows>;
+
+/// The key, the window and the aggregates of a group.
+type WindowResult = Windowed<Value, Vec<Value>>;
 
 /// Returns the uid of the source that reads a table, without the script's prefix.
 pub fn source_uid(table: &str) -> String {
@@ -32,6 +41,10 @@ pub fn source_uid(table: &str) -> String {
 pub struct Builder<'a> {
     env: &'a StreamEnv,
     settings: &'a Settings,
+    /// The text of the script, until the job has it.
+    text: Option<String>,
+    /// The number of operators with each name.
+    names: BTreeMap<String, usize>,
     /// Keeps the uids of several scripts in one program apart.
     prefix: String,
     /// For each scan, one stream for each of its readers.
@@ -41,8 +54,16 @@ pub struct Builder<'a> {
 }
 
 impl<'a> Builder<'a> {
-    pub fn new(env: &'a StreamEnv, settings: &'a Settings, prefix: String) -> Self {
-        Builder { env, settings, prefix, scans: Vec::new(), stop: Stop::default() }
+    pub fn new(env: &'a StreamEnv, script: &'a Script, prefix: String) -> Self {
+        Builder {
+            env,
+            settings: &script.settings,
+            text: Some(script.shown.clone()),
+            names: BTreeMap::new(),
+            prefix,
+            scans: Vec::new(),
+            stop: Stop::default(),
+        }
     }
 
     /// Adds the sources and all that is written to tables. Returns the `SELECT`, which the caller adds with [`Builder::answer`].
@@ -66,7 +87,7 @@ impl<'a> Builder<'a> {
         Ok(plan.select)
     }
 
-    fn scan(&self, scan: Scan, stream: Option<ProgramTable>) -> Result<Vec<Rows>> {
+    fn scan(&mut self, scan: Scan, stream: Option<ProgramTable>) -> Result<Vec<Rows>> {
         let Scan { table, columns, calc, readers, is_awaited } = scan;
         let uid = source_uid(&table.name);
         let reading = Reading {
@@ -117,15 +138,27 @@ impl<'a> Builder<'a> {
     /// Adds the steps of a statement. If it has a key, all rows of that come from one subtask.
     pub fn answer(&mut self, answer: Answer) -> Rows {
         let keys = answer.flow.calc.keys;
+        let view = Arc::new(answer.flow.calc.view.clone());
         let rows = self.flow(answer.flow);
 
-        if answer.holds_deletions {
-            rows.operate("hold deletions", HeldDeletions::new(keys)).boxed()
+        let rows = if answer.holds_deletions {
+            rows.operate("hold deletions", HeldDeletions::new(keys)).hidden().boxed()
         } else if keys > 0 && !answer.changes {
-            rows.key_by(key_of(keys)).operate("keys", Identity).map(|keyed| keyed.value).boxed()
+            rows.key_by(key_of(keys))
+                .operate("keys", Identity)
+                .hidden()
+                .map(|keyed| keyed.value)
+                .hidden()
+                .boxed()
         } else {
             rows
-        }
+        };
+
+        rows.edit_views(|views, operator| {
+            views.records.insert(operator, view);
+            views.scripts.extend(self.text.take());
+            views.advice = shown::ADVICE;
+        })
     }
 
     /// Returns the next stream of a scan, and the name that tells it from the others.
@@ -134,7 +167,8 @@ impl<'a> Builder<'a> {
         (self.scans[scan].pop().expect("the plan has counted the readers"), name)
     }
 
-    fn flow(&mut self, Flow { uid, node, calc }: Flow) -> Rows {
+    fn flow(&mut self, Flow { uid, clause, node, calc }: Flow) -> Rows {
+        let state = StateTable::of(&node);
         let rows = match *node {
             Node::Scan(index) => {
                 let (rows, name) = self.reader_of(index, &uid);
@@ -143,13 +177,16 @@ impl<'a> Builder<'a> {
             Node::AwaitedScan(index) => {
                 let (rows, name) = self.reader_of(index, &uid);
                 return self.calc(
-                    rows.operate("initial content", InitialContent).boxed(),
+                    rows.operate("initial content", InitialContent).hidden().boxed(),
                     calc,
                     &name,
                 );
             }
             Node::WindowAggregate(input, window, aggregates) => {
-                let rows = self.window_aggregate(input, window, aggregates, &uid);
+                let keys = input.calc.keys;
+                let results = self.window_aggregate(input, window, aggregates);
+                let results = self.step(results, &uid, &clause, state);
+                let rows = results.map(move |result| window_row(result, keys)).hidden().boxed();
                 return self.calc(rows, calc, &uid);
             }
             Node::Values(rows) => self
@@ -176,7 +213,33 @@ impl<'a> Builder<'a> {
                 self.write_letters(rows, letters)
             }
         };
-        self.calc(self.named(rows, &uid), calc, &uid)
+        let rows = self.step(rows, &uid, &clause, state);
+        self.calc(rows, calc, &uid)
+    }
+
+    /// Gives the operator of a step its uid, its name and the view of its state.
+    fn step<T>(
+        &mut self,
+        stream: DataStream<T>,
+        uid: &str,
+        clause: &str,
+        state: Option<StateTable>,
+    ) -> DataStream<T> {
+        self.named(stream, uid).name(&self.name_for(clause)).edit_views(|views, operator| {
+            if let Some(state) = state {
+                views.states.insert(operator, Arc::new(state));
+            }
+        })
+    }
+
+    /// Returns a short name that no other operator of the script has, so that a failure points at one place.
+    fn name_for(&mut self, clause: &str) -> String {
+        let cut = if clause.chars().count() > MAX_NAME_CHARS { ".." } else { "" };
+        let name = text::printable(&format!("{clause:.MAX_NAME_CHARS$}{cut}"));
+
+        let count = self.names.entry(name.clone()).or_default();
+        *count += 1;
+        if *count == 1 { name } else { format!("{name} #{count}") }
     }
 
     fn named<T>(&self, stream: DataStream<T>, uid: &str) -> DataStream<T> {
@@ -184,13 +247,20 @@ impl<'a> Builder<'a> {
     }
 
     /// Its uid lists the columns, so that an edited query can't misread the rows that a checkpoint has caught in flight.
-    fn calc(&self, rows: Rows, mut calc: Calc, step: &str) -> Rows {
+    fn calc(&mut self, rows: Rows, mut calc: Calc, step: &str) -> Rows {
         let columns = types::name(&arrow::datatypes::DataType::Struct(calc.columns.clone()));
         let letters = self.letters_of(&mut calc.rejects);
+
+        let view = Arc::new(calc.view.clone());
+        let is_hidden = calc.clause.is_none();
+        let clause = calc.clause.take().unwrap_or_else(|| format!("SELECT {}", view.names()));
+
         let rows = rows
             .operate(JobGraph::ROWS_KIND, calc)
-            .name("select")
-            .uid(&format!("{}{step} as {columns}", self.prefix));
+            .name(&self.name_for(&clause))
+            .uid(&format!("{}{step} as {columns}", self.prefix))
+            .edit_views(|views, operator| drop(views.records.insert(operator, view)));
+        let rows = if is_hidden { rows.hidden() } else { rows };
         self.write_letters(rows.boxed(), letters)
     }
 
@@ -203,7 +273,7 @@ impl<'a> Builder<'a> {
     fn write_letters(&self, rows: Rows, letters: Option<SideOutput<RejectedRow>>) -> Rows {
         let Some(letters) = letters else { return rows };
         let (rows, rejected) = rows.side_output(&letters);
-        rejected.sink("bad rows", RejectedRows(self.settings.on_error()));
+        rejected.sink("bad rows", RejectedRows(self.settings.on_error())).hidden();
         rows.boxed()
     }
 
@@ -228,13 +298,12 @@ impl<'a> Builder<'a> {
         input: Flow,
         window: Window,
         aggregates: Aggregates,
-        uid: &str,
-    ) -> Rows {
+    ) -> DataStream<WindowResult> {
         let keys = input.calc.keys;
         let rows = self.flow(input).key_by(key_of(keys));
         let span = |millis: i64| Duration::from_millis(millis as u64);
 
-        let results = match window.shape {
+        match window.shape {
             Shape::Session { gap } => {
                 let sessions =
                     if window.is_by_clock { Session::processing_time } else { Session::event_time };
@@ -257,16 +326,13 @@ impl<'a> Builder<'a> {
                     .aggregate(aggregates)
                     .boxed()
             }
-        };
-
-        let to_row = move |Windowed { key, window, value }: Windowed<Value, Vec<Value>>| {
-            let bounds = windows::bounds(window.start.0, window.end.0);
-            RowChange::insert(
-                key.key_columns(keys).iter().cloned().chain(value).chain(bounds).collect(),
-            )
-        };
-        self.named(results, uid).map(to_row).boxed()
+        }
     }
+}
+
+fn window_row(Windowed { key, window, value }: WindowResult, keys: usize) -> RowChange {
+    let bounds = windows::bounds(window.start.0, window.end.0);
+    RowChange::insert(key.key_columns(keys).iter().cloned().chain(value).chain(bounds).collect())
 }
 
 fn key_of(columns: usize) -> impl Fn(&RowChange) -> Value + Copy + Send + Sync {

@@ -19,6 +19,7 @@ mod program;
 mod row;
 mod script;
 mod settings;
+mod shown;
 mod steps;
 mod tables;
 

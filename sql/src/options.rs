@@ -73,26 +73,6 @@ impl Setting {
         number.parse::<u64>().ok()?.checked_mul(*factor).filter(|product| *product < 1 << 48)
     }
 
-    /// Returns `true` if the text of the script contains a secret here.
-    pub fn has_literal_secret(&self) -> bool {
-        let name = self.name.to_lowercase();
-        let value = &self.value;
-        let secret = if let Some((_, rest)) = value.split_once("password=") {
-            rest.trim_start_matches(['"', '\''])
-        } else if ["password", "secret", "token", "user-info", "key.pem", "jaas.config"]
-            .iter()
-            .any(|word| name.ends_with(word))
-        {
-            value.rsplit(':').next().unwrap_or(value)
-        } else {
-            let authority = value.split_once("://").and_then(|(_, rest)| rest.split('/').next());
-            authority
-                .and_then(|authority| authority.rsplit_once('@')?.0.split_once(':'))
-                .map_or("", |(_, password)| password)
-        };
-        !secret.is_empty() && !secret.starts_with("${")
-    }
-
     /// Replaces each `${NAME}` with that variable of the environment, and returns the names.
     pub fn expand(&mut self) -> PlanResult<Vec<String>> {
         let mut names = Vec::new();
@@ -113,6 +93,25 @@ impl Setting {
         self.value = expanded + rest;
         Ok(names)
     }
+}
+
+/// Returns `true` if an option has a secret in its text, and not in a variable.
+pub fn has_literal_secret(name: &str, value: &str) -> bool {
+    let name = name.to_lowercase();
+    let secret = if let Some((_, rest)) = value.split_once("password=") {
+        rest.trim_start_matches(['"', '\''])
+    } else if ["password", "secret", "token", "user-info", "key.pem", "jaas.config"]
+        .iter()
+        .any(|word| name.ends_with(word))
+    {
+        value.rsplit(':').next().unwrap_or(value)
+    } else {
+        let authority = value.split_once("://").and_then(|(_, rest)| rest.split('/').next());
+        authority
+            .and_then(|authority| authority.rsplit_once('@')?.0.split_once(':'))
+            .map_or("", |(_, password)| password)
+    };
+    !secret.is_empty() && !secret.starts_with("${")
 }
 
 /// The options of a table or a script. Of two with one name, the later one counts.

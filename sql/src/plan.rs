@@ -17,6 +17,8 @@ use std::sync::Arc;
 /// A step, and the filters and expressions after it.
 pub struct Flow {
     pub uid: String,
+    /// The name of the step, for people.
+    pub clause: String,
     pub node: Box<Node>,
     pub calc: Calc,
 }

@@ -216,7 +216,7 @@ impl<'a> Sql<'a> {
 
         let plan = script.plan(reader, &self.prefix)?;
         plan.warnings.iter().for_each(|warning| tidegate::eprintln!("warning: {warning}"));
-        let mut builder = Builder::new(self.env, &script.settings, self.prefix);
+        let mut builder = Builder::new(self.env, &script, self.prefix);
         Ok(builder.add(plan, self.streams)?.map(|answer| builder.answer(answer)))
     }
 }

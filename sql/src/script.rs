@@ -2,11 +2,12 @@
 
 use crate::catalog::{Catalog, CatalogTable};
 use crate::functions::Functions;
-use crate::options::{Options, Setting};
+use crate::options::{Options, Setting, has_literal_secret};
 use crate::parse::{self, Command, Statement};
 use crate::plan::Plan;
 use crate::problem::{PlanResult, refuse};
 use crate::settings::Settings;
+use crate::shown::script::without_secrets;
 use crate::steps::{Planner, Query, Wish};
 use crate::tables::Table;
 use arrow::datatypes::Fields;
@@ -35,8 +36,10 @@ pub struct Script {
     pub settings: Settings,
     /// The variables of the environment that its options use.
     pub variables: Vec<String>,
-    /// The first option that has a password in the text.
-    pub literal_secret: Option<Setting>,
+    /// The options that have a password in the text.
+    pub literal_secrets: Vec<Setting>,
+    /// The text without those.
+    pub shown: String,
     warnings: Vec<String>,
 }
 
@@ -54,7 +57,8 @@ impl Script {
                 queries: Vec::new(),
                 settings: Settings::new(Options::default())?,
                 variables: Vec::new(),
-                literal_secret: None,
+                literal_secrets: Vec::new(),
+                shown: String::new(),
                 warnings: Vec::new(),
             };
             tables.into_iter().try_for_each(|table| script.catalog.add(table))?;
@@ -71,6 +75,7 @@ impl Script {
 
             script.warnings.append(script.catalog.warnings());
             script.settings = Settings::new(script.settings.options)?;
+            script.shown = without_secrets(text, &script.literal_secrets);
             Ok(script)
         })
     }
@@ -111,8 +116,8 @@ impl Script {
     }
 
     fn expand(&mut self, option: &mut Setting) -> PlanResult {
-        if option.has_literal_secret() {
-            self.literal_secret.get_or_insert_with(|| option.clone());
+        if has_literal_secret(&option.name, &option.value) {
+            self.literal_secrets.push(option.clone());
         }
         self.variables.extend(option.expand()?);
         Ok(())

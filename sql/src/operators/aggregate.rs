@@ -90,7 +90,7 @@ pub struct Groups {
 #[derive(Serialize, Deserialize)]
 pub struct Group {
     rows: u64,
-    accumulators: Box<[Accumulator]>,
+    pub accumulators: Box<[Accumulator]>,
 }
 
 impl Groups {

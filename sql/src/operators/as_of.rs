@@ -23,9 +23,9 @@ pub struct AsOf {
 #[derive(Default, Serialize, Deserialize)]
 pub struct History {
     /// Left rows by their event time, until the watermark says that their version has come.
-    waiting: BTreeMap<Timestamp, Vec<Row>>,
+    pub waiting: BTreeMap<Timestamp, Vec<Row>>,
     /// In the order of their times. A deletion has no row.
-    versions: Vec<(Timestamp, Option<Row>)>,
+    pub versions: Vec<(Timestamp, Option<Row>)>,
 }
 
 impl History {

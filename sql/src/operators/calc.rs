@@ -6,9 +6,10 @@ use super::rejects::Rejects;
 use crate::calc::{BATCH_ROWS, Failure, Numbered, Program};
 use crate::row::text::{self, Style};
 use crate::row::{RowChange, Value};
+use crate::shown::rows::RowView;
 use arrow::datatypes::Fields;
 use std::sync::Arc;
-use tidegate::operator::{Operator, Progress, Signal, SplitTracker, StateVisitor};
+use tidegate::operator::{Operator, Progress, RecordTap, Signal, SplitTracker, StateVisitor};
 use tidegate::prelude::*;
 use tidegate_engine::checkpoint::SavedParameters;
 
@@ -64,6 +65,10 @@ pub struct Calc {
     program: Arc<Program>,
     is_identity: bool,
     pub columns: Fields,
+    /// Its name, unless it only chooses columns.
+    pub clause: Option<String>,
+    pub view: RowView,
+    tap: RecordTap,
     /// The number of first columns that are the key of the next step.
     pub keys: usize,
     time: Option<EventTime>,
@@ -100,6 +105,9 @@ impl Calc {
         Calc {
             is_identity: program.is_identity(),
             program: Arc::new(program),
+            clause: None,
+            view: RowView { columns: columns.clone(), keys, skipped: 0 },
+            tap: RecordTap::default(),
             columns,
             keys,
             time,
@@ -118,6 +126,12 @@ impl Calc {
             splits: SplitTracker::default(),
             split: 0,
         }
+    }
+
+    /// Shows its rows with the names that they have in the result.
+    pub fn show_as(&mut self, result: &Fields) {
+        self.view.columns = self.columns[..self.keys].iter().chain(result).cloned().collect();
+        self.view.skipped = self.keys;
     }
 
     /// Lets a row that fails wait, because it may be the result of [half an update](super::held).
@@ -214,6 +228,9 @@ impl Calc {
         if !self.keeps_origins {
             change.origin = None;
         }
+        if self.tap.is_wanted() {
+            self.tap.show(self.view.show(&change).as_bytes(), None);
+        }
 
         if let (Some(before), Some(after)) = (&change.before, &change.after)
             && before[..self.keys] != after[..self.keys]
@@ -259,6 +276,7 @@ impl Operator<RowChange> for Calc {
     fn open(&mut self, context: &mut OpenContext<'_>) -> Result {
         self.splits = context.split_tracker();
         self.rejects.open(context);
+        self.tap = context.record_tap();
 
         self.fine_times.take_if(|times| {
             let saved = context.restored_parameters_of(&times.step);

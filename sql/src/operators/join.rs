@@ -52,11 +52,11 @@ impl Bounds {
 pub struct Stored {
     time: Timestamp,
     partners: u64,
-    row: Row,
+    pub row: Row,
 }
 
 /// The rows of one key, each side in the order of their times.
-type Sides = [VecDeque<Stored>; 2];
+pub type Sides = [VecDeque<Stored>; 2];
 
 impl Join {
     fn due(&self, side: Side, time: Timestamp, context: &Context) -> Option<Timestamp> {

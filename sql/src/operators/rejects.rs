@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use tidegate::job::SubtaskStats;
 use tidegate::prelude::*;
 use tidegate_connectors::dead_letters::RejectedRow;
+use tidegate_engine::observe::RejectionLog;
 
 /// Fails the job with such a row, or makes it a dead letter.
 #[derive(Clone, Default)]
@@ -15,12 +16,14 @@ pub struct Rejects {
     pub output: Option<SideOutput<RejectedRow>>,
     buffer: SideBuffer<RejectedRow>,
     stats: Arc<SubtaskStats>,
+    log: RejectionLog,
     operator: String,
 }
 
 impl Rejects {
     pub fn open(&mut self, context: &OpenContext<'_>) {
         self.stats = context.stats();
+        self.log = context.rejection_log();
         self.operator = context.name().to_owned();
         if let Some(output) = &self.output {
             self.buffer = context.side_output(output);
@@ -40,6 +43,7 @@ impl Rejects {
         }
 
         self.stats.dead_letters.fetch_add(1, Relaxed);
+        self.log.add(&reason, Some(row.as_bytes()), || position.clone());
         self.buffer.collect(
             Timestamp::MIN,
             RejectedRow { row, reason, position: position.unwrap_or(self.operator.clone()) },

@@ -35,6 +35,7 @@ impl Slots {
         if state.loads() {
             self.assign();
         }
+        state.note_places(&self.of_column);
         Ok(())
     }
 
@@ -58,6 +59,10 @@ impl Slots {
             self.of_column[column] = slot;
             self.saved[slot] = Some(name.clone());
         }
+    }
+
+    pub fn names(&self) -> &[String] {
+        &self.names
     }
 
     pub fn count(&self) -> usize {

@@ -152,7 +152,7 @@ impl Context {
 
 /// The operator that runs a [`Logic`].
 pub struct Stateful<L: Logic> {
-    logic: L,
+    pub logic: L,
     parameters: StateParameters,
     entries: Scheduled<Value, Timed<L::Content>>,
     pub context: Context,

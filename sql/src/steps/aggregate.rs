@@ -240,6 +240,16 @@ impl Planner<'_> {
         Ok(bounds[..2].iter().all(|bound| keys.contains(bound)) && among(ids, &used).is_empty())
     }
 
+    pub(super) fn aggregate_clause(&self, step: &AggregateStep) -> String {
+        let mut keys: Vec<_> = step.keys.iter().map(|id| self.columns[*id].name.clone()).collect();
+        if let Grouping::Windows(window, _) = &step.grouping {
+            keys.push(window.to_string());
+        }
+
+        let word = if step.calls.is_empty() { "DISTINCT" } else { "GROUP BY" };
+        if keys.is_empty() { format!("{word} ()") } else { format!("{word} {}", keys.join(", ")) }
+    }
+
     pub(super) fn compile_aggregate(
         &mut self,
         step: AggregateStep,

@@ -94,6 +94,8 @@ impl Planner<'_> {
             reader: traits.changes.then_some(reader),
         };
         let repeats = self.repeats(&step, &traits, &demand);
+        let clause = self.clause_of(&step);
+        let clause_after = self.clause_after(&step, &filters, &outputs);
         let (node, layout) = match *step {
             Step::Scan(table, ids) => self.compile_scan(&table, &ids, &demand),
             Step::Values(rows, ids) => (Node::Values(rows), ids),
@@ -105,12 +107,13 @@ impl Planner<'_> {
         };
 
         let mut calc = self.calc(&layout, &filters, &outputs, keys.len(), time)?;
+        calc.clause = clause_after;
         calc.repeats = repeats;
         calc.fine_times = fine_times;
         if traits.changes && traits.has_halves {
             calc.doubt_failures();
         }
-        Ok(Flow { uid: demand.uid, node: Box::new(node), calc })
+        Ok(Flow { uid: demand.uid, clause, node: Box::new(node), calc })
     }
 
     /// Decides whether the reader of a step needs the updates that change none of its columns.

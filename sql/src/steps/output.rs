@@ -298,6 +298,7 @@ impl Planner<'_> {
         let wanted = Wanted { keys, values: relation.outputs.clone(), reader, ..Wanted::default() };
         let mut flow = self.flow(relation, wanted)?;
         flow.calc.is_last = true;
+        flow.calc.show_as(&columns);
 
         Ok(Answer {
             flow,

@@ -199,8 +199,10 @@ impl Files {
             }
             _ => (table.written_layout(&table.physical(), 0, &format.rules), rows),
         };
-        let records =
-            rows.filter_map(move |change: RowChange| Some(layout.row(change.after?))).boxed();
+        let records = rows
+            .filter_map(move |change: RowChange| Some(layout.row(change.after?)))
+            .hidden()
+            .boxed();
 
         Ok(match format.kind {
             Kind::Csv => {

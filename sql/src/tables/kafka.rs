@@ -303,7 +303,7 @@ impl Kafka {
             is_deletion: change.after.is_none(),
             row: change.after.or(change.before).unwrap_or_default(),
         });
-        Ok(messages.sink("sink", sink.build().map_err(Error::from)?))
+        Ok(messages.hidden().sink("sink", sink.build().map_err(Error::from)?))
     }
 }
 

@@ -121,13 +121,14 @@ impl Postgres {
         if table.key.is_empty() {
             return rows
                 .filter_map(move |change| Some(layout.row(change.after?)))
+                .hidden()
                 .sink("sink", sink);
         }
         let changes = rows.map(move |change| {
             let [before, after] = [change.before, change.after].map(|row| Some(layout.row(row?)));
             Change { key: (), before, after }
         });
-        changes.sink("sink", sink.changes())
+        changes.hidden().sink("sink", sink.changes())
     }
 }
 

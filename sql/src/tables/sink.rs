@@ -98,7 +98,7 @@ impl Table {
                 .into_iter()
                 .chain(change.after.map(|row| wrap(row, true)))
         });
-        (Layout::new(&fields.collect::<Vec<_>>(), 0, &format.rules), rows.boxed())
+        (Layout::new(&fields.collect::<Vec<_>>(), 0, &format.rules), rows.hidden().boxed())
     }
 }
 
@@ -112,5 +112,5 @@ fn print(rows: Rows, columns: Fields, prefix: String) -> SinkHandle {
             .map(|(kind, row)| format!("{prefix}{kind}[{}]", text::printable(&show(row))))
             .collect::<Vec<_>>()
     });
-    lines.sink("sink", Print::new())
+    lines.hidden().sink("sink", Print::new())
 }

@@ -1,0 +1,75 @@
+//! Names operators after the clauses that they compute. Unlike uids, these names may change between versions.
+
+use super::join::{JoinStep, Method};
+use super::top::Selection;
+use super::{Planner, Step};
+use datafusion_expr::Expr;
+
+impl Planner<'_> {
+    pub(super) fn clause_of(&self, step: &Step) -> String {
+        match step {
+            Step::Scan(..) => "FROM".to_owned(),
+            Step::Values(..) => "VALUES".to_owned(),
+            Step::Union(..) => "UNION".to_owned(),
+            Step::Windows(step) => step.window.to_string(),
+            Step::Aggregate(step) => self.aggregate_clause(step),
+            Step::Top(step) => self.top_clause(&step.selection),
+            Step::Join(step) => self.join_clause(step),
+        }
+    }
+
+    /// Returns the name of the filters and expressions after a step; `None` if they only choose columns.
+    pub(super) fn clause_after(
+        &self,
+        step: &Step,
+        filters: &[Expr],
+        outputs: &[Expr],
+    ) -> Option<String> {
+        let word = if matches!(step, Step::Aggregate(_)) { "HAVING" } else { "WHERE" };
+        let conditions: Vec<_> = filters.iter().map(|filter| self.name_of(filter)).collect();
+        if !conditions.is_empty() {
+            return Some(format!("{word} {}", conditions.join(" AND ")));
+        }
+
+        let is_computed = |output: &&Expr| {
+            !matches!(self.before_rounding(output), Expr::Column(_) | Expr::Literal(..))
+        };
+        let computed: Vec<_> = outputs.iter().filter(is_computed).cloned().collect();
+        (!computed.is_empty()).then(|| format!("SELECT {}", self.names_of(&computed)))
+    }
+
+    fn top_clause(&self, selection: &Selection) -> String {
+        let keys = self.names_of(&selection.keys);
+        if selection.replaces || selection.orders_result.is_some() {
+            return format!("PRIMARY KEY ({keys})");
+        }
+        if !keys.is_empty() {
+            return format!("ROW_NUMBER() BY {keys}");
+        }
+
+        let order: Vec<_> = selection.order.iter().map(|sort| sort.expr.clone()).collect();
+        match selection.limit {
+            _ if !order.is_empty() => format!("ORDER BY {}", self.names_of(&order)),
+            Some(limit) => format!("LIMIT {limit}"),
+            None => "all rows".to_owned(),
+        }
+    }
+
+    fn join_clause(&self, JoinStep { sides: [left, right], method, .. }: &JoinStep) -> String {
+        let kind = match (left.is_outer, right.is_outer) {
+            (false, false) => "JOIN",
+            (true, false) => "LEFT JOIN",
+            (false, true) => "RIGHT JOIN",
+            (true, true) => "FULL JOIN",
+        };
+        let mut clause = format!("{kind} {}", right.input.traits.sources.join(", "));
+
+        if matches!(method, Method::AsOf | Method::Lookup) {
+            clause += " FOR SYSTEM_TIME";
+        }
+        if !left.keys.is_empty() {
+            clause += &format!(" ON {}", self.names_of(&left.keys));
+        }
+        clause
+    }
+}
