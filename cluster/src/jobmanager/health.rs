@@ -39,10 +39,18 @@ struct Readiness {
 pub(super) const ROUTES: &[Entry] = routes! {
     /// Tells whether a JobManager leads; without one, the status is 503. With the option active, it is also 503 outside of the
     /// active region.
-    GET(Nothing) HEALTH => health, answers::<Health>(), local();
+    GET(Nothing) HEALTH => health, answers::<Health>(), local(), asks::<HealthOptions>(), fails::<Health>(503);
     /// Tells whether this JobManager can take requests; otherwise the status is 503, with the reason.
-    GET(Nothing) READY => ready, answers::<Readiness>(), local();
+    GET(Nothing) READY => ready, answers::<Readiness>(), local(), fails::<Readiness>(503);
 };
+
+/// Load balancers also write `?active` without a value, so the handler reads the query itself.
+#[derive(JsonSchema)]
+#[expect(dead_code, reason = "only the description of the API uses it")]
+struct HealthOptions {
+    /// Answers 503 unless this JobManager is in the active region.
+    active: Option<bool>,
+}
 
 fn status(is_good: bool) -> StatusCode {
     if is_good { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }

@@ -10,5 +10,7 @@ pub(crate) mod rescale;
 pub(crate) mod routes;
 pub(crate) mod scripts;
 mod secrets;
+mod specs;
+pub(crate) mod sql;
 pub(crate) mod start;
 pub(crate) mod upgrade;

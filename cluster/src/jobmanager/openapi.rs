@@ -1,31 +1,17 @@
 //! The description of all routes in the format of OpenAPI, for readers and for client generators.
 
+mod failures;
+mod parameters;
+
 use super::flink::shape_of;
 use super::http::{Answers, Content, Entry, Permission};
 use schemars::SchemaGenerator;
 use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};
 
-/// Returns the names of a path's parameters, and the path without their patterns.
-fn parameters(path: &str) -> (Vec<&str>, String) {
-    let mut names = Vec::new();
-    let mut plain = String::new();
-    for segment in path.split('/').skip(1) {
-        let name = segment.strip_prefix('{').map(|rest| {
-            let end = rest.find([':', '}']).unwrap_or(rest.len());
-            &rest[..end]
-        });
-        plain.push('/');
-        match name {
-            Some(name) => {
-                names.push(name);
-                plain.push_str(&format!("{{{name}}}"));
-            }
-            None => plain.push_str(segment),
-        }
-    }
-    (names, plain)
-}
+/// The groups of routes.
+const TIDEGATE: &str = "Tidegate";
+const FLINK: &str = "Flink";
 
 /// The schemas of answers and of requests. They differ: in requests, fields with a default are optional.
 struct Types {
@@ -47,6 +33,20 @@ impl Types {
         }
     }
 
+    /// Returns the schema of a request by media type, if it has a body.
+    fn request(&mut self, entry: &Entry) -> Option<Value> {
+        let program = json!({ "type": "string", "format": "binary" });
+        let (kind, schema) = match entry.content {
+            Content::Small => ("application/json", entry.takes?(&mut self.requests).to_value()),
+            Content::Program => ("application/octet-stream", program),
+            Content::ProgramInForm => (
+                "multipart/form-data",
+                json!({ "type": "object", "properties": { "jarfile": program }, "required": ["jarfile"] }),
+            ),
+        };
+        Some(json!({ kind: { "schema": schema } }))
+    }
+
     /// Returns the schema of an answer by media type.
     fn answer(&mut self, entry: &Entry, path: &str) -> Option<Value> {
         let json = |schema: Value| json!({ "application/json": { "schema": schema } });
@@ -58,21 +58,13 @@ impl Types {
     }
 }
 
-/// Describes a route.
-fn operation(entry: &Entry, names: &[&str], path: &str, group: &str, types: &mut Types) -> Value {
-    let string = json!({ "type": "string" });
-    let parameters = names.iter().map(
-        |name| json!({ "name": name, "in": "path", "required": true, "schema": string.clone() }),
-    );
+/// Describes a route. `group` is [`FLINK`] or [`TIDEGATE`].
+fn operation(entry: &Entry, path: &str, group: &str, types: &mut Types) -> Value {
     let mut described = json!({
         "summary": entry.summary(),
         "tags": [group],
-        "parameters": parameters.collect::<Vec<_>>(),
-        "responses": {
-            "200": { "description": "The answer" },
-            "4XX": { "description": "The request can't be answered; the text says why" },
-            "503": { "description": "Too few JobManagers answer" },
-        },
+        "parameters": parameters::of(entry, &mut types.requests),
+        "responses": failures::of(entry, group == FLINK, &mut types.answers),
     });
 
     if entry.needs > Permission::Nothing {
@@ -80,17 +72,16 @@ fn operation(entry: &Entry, names: &[&str], path: &str, group: &str, types: &mut
         described["security"] = json!([{ "token": [] }]);
         described["description"] = json!(role);
     }
-    if (entry.method)() != actix_web::http::Method::GET {
-        let kind = match entry.content {
-            Content::Small => "application/json",
-            Content::Program => "application/octet-stream",
-        };
-        let schema = entry.takes.map(|describe| describe(&mut types.requests));
-        let content = schema.map_or(json!({}), |schema| json!({ "schema": schema }));
-        described["requestBody"] = json!({ "content": { kind: content } });
+    if let Some(content) = types.request(entry) {
+        // Flink reads an empty body as an object without fields.
+        let is_required = group != FLINK || entry.content != Content::Small;
+        described["requestBody"] = json!({ "required": is_required, "content": content });
     }
+
+    let success = &mut described["responses"][entry.status.to_string()];
+    success["description"] = json!("The answer");
     if let Some(content) = types.answer(entry, path) {
-        described["responses"]["200"]["content"] = content;
+        success["content"] = content;
     }
     described
 }
@@ -105,11 +96,11 @@ pub(super) fn describe<'a>(
 
     // Internal routes are for the cluster's own processes.
     let ours = ours.filter(|entry| entry.needs < Permission::Internal);
-    let groups = ours.map(|e| (e, "Tidegate")).chain(flink.map(|e| (e, "Flink")));
+    let groups = ours.map(|e| (e, TIDEGATE)).chain(flink.map(|e| (e, FLINK)));
     for (entry, group) in groups {
-        let (names, path) = parameters(entry.path);
+        let path = parameters::without_patterns(entry.path);
         let method = (entry.method)().as_str().to_lowercase();
-        let described = operation(entry, &names, &path, group, &mut types);
+        let described = operation(entry, &path, group, &mut types);
         let operations = paths.entry(path).or_insert_with(|| json!({}));
         operations[method] = described;
     }

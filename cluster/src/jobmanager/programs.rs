@@ -2,3 +2,4 @@
 
 pub(crate) mod program_keeper;
 pub(crate) mod routes;
+pub(crate) mod sql_program;

@@ -11,6 +11,7 @@ use crate::root_cause::root_cause;
 use actix_web::HttpRequest;
 use actix_web::http::Method;
 use actix_web::web::{Bytes, Data};
+use reqwest::header::CONTENT_TYPE;
 use reqwest::{Client, Response};
 use std::cmp::Reverse;
 use std::net::SocketAddr;
@@ -133,7 +134,7 @@ async fn send(
     body: Option<Bytes>,
 ) -> reqwest::Result<Response> {
     let request = match body {
-        Some(body) => client.post(url).body(body),
+        Some(body) => client.post(url).header(CONTENT_TYPE, "application/json").body(body),
         None => client.get(url),
     };
     request.bearer_auth(&cluster.settings.token).send().await

@@ -4,7 +4,7 @@
 use super::http::{
     ANONYMOUS, Audit, Content, Entry, FORWARDED, Guard, Permission, Refusal, part, routes,
 };
-use super::jobs::{self, job_info, logs, rescale, upgrade};
+use super::jobs::{self, job_info, logs, rescale, sql, upgrade};
 use super::members::admission::JOIN_PATH;
 use super::programs::{self, program_keeper};
 use super::state::Cluster;
@@ -12,8 +12,9 @@ use super::{
     flink, forward, health, history, members, metrics, openapi, pool, regions, relay, reports,
     scaling, taskmanagers, tokens,
 };
-use actix_web::body::BoxBody;
+use actix_web::body::{BoxBody, to_bytes};
 use actix_web::dev::{HttpServiceFactory, ServiceRequest, ServiceResponse};
+use actix_web::http::header::{self, HeaderValue};
 use actix_web::http::{Method, StatusCode};
 use actix_web::middleware::{Next, from_fn};
 use actix_web::web::{Bytes, ServiceConfig};
@@ -52,6 +53,7 @@ pub(super) fn ours() -> impl Iterator<Item = &'static Entry> {
         rescale::ROUTES,
         scaling::ROUTES,
         upgrade::ROUTES,
+        sql::ROUTES,
         regions::ROUTES,
         relay::ROUTES,
     ];
@@ -90,10 +92,36 @@ fn resource(entry: &'static Entry, path: String) -> impl HttpServiceFactory {
         *asked == method || method == Method::GET && *asked == Method::HEAD
     };
 
-    web::resource(path)
-        .guard(guard::fn_guard(fits))
-        .route((entry.handler)(web::route()))
-        .wrap(from_fn(move |request, next| answer(entry, request, next)))
+    web::resource(path).guard(guard::fn_guard(fits)).route((entry.handler)(web::route())).wrap(
+        from_fn(move |request, next| async move {
+            let response = answer(entry, request, next).await?;
+            Ok::<_, Error>(as_described(entry, response).await)
+        }),
+    )
+}
+
+/// Gives a failure the media type that the description promises, wherever it has arisen.
+async fn as_described(
+    entry: &Entry,
+    mut response: ServiceResponse<BoxBody>,
+) -> ServiceResponse<BoxBody> {
+    let json = HeaderValue::from_static("application/json");
+    if response.status().is_success() || response.headers().get(header::CONTENT_TYPE) == Some(&json)
+    {
+        return response;
+    }
+    if !flink().any(|known| known.path == entry.path) {
+        let text = HeaderValue::from_static("text/plain; charset=utf-8");
+        response.headers_mut().insert(header::CONTENT_TYPE, text);
+        return response;
+    }
+
+    response.headers_mut().insert(header::CONTENT_TYPE, json);
+    let (request, response) = response.into_parts();
+    let (head, body) = response.into_parts();
+    let reason = to_bytes(body).await.unwrap_or_default();
+    let errors = serde_json::json!({ "errors": [String::from_utf8_lossy(&reason).trim_end()] });
+    ServiceResponse::new(request, head.set_body(BoxBody::new(errors.to_string())))
 }
 
 async fn unknown(request: HttpRequest) -> HttpResponse {
@@ -120,7 +148,7 @@ async fn answer(
         Ok(caller) => caller,
         Err(refusal) => {
             let caller = refusal.caller.clone();
-            let response = request.into_response(entry.refuse(refusal));
+            let response = request.into_response(HttpResponse::from(refusal));
             let caller = caller.as_deref().unwrap_or(ANONYMOUS);
             audit.write(entry, caller, &response);
             return Ok(response);
@@ -131,7 +159,8 @@ async fn answer(
     request.extensions_mut().insert(permission);
 
     let content = match entry.content {
-        Content::Program => match programs::routes::check_length(&request) {
+        Content::Program | Content::ProgramInForm => match programs::routes::check_length(&request)
+        {
             Ok(()) => None,
             Err(error) => return Ok(request.into_response(error.error_response())),
         },
@@ -139,7 +168,7 @@ async fn answer(
         Content::Small if entry.needs == Permission::Nothing => Some(Bytes::new()),
         Content::Small => match forward::read_body(&mut request, entry.needs).await {
             Ok(content) => Some(content),
-            Err(refusal) => return Ok(request.into_response(entry.refuse(refusal))),
+            Err(refusal) => return Ok(request.into_response(HttpResponse::from(refusal))),
         },
     };
 
@@ -150,7 +179,7 @@ async fn answer(
     {
         let reason = "the certificate is not valid for the URL that it gives";
         let refusal = Refusal::new(StatusCode::FORBIDDEN, reason);
-        return Ok(request.into_response(entry.refuse(refusal)));
+        return Ok(request.into_response(HttpResponse::from(refusal)));
     }
 
     let forwarded = if entry.is_local {
@@ -176,14 +205,16 @@ async fn answer(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use actix_web::http::header::{self, HeaderValue};
+    use actix_web::test::TestRequest;
 
     #[test]
     fn flinks_clients_get_refusals_as_json() {
         let kind = |path: &str| {
             let entry = ours().chain(flink()).find(|entry| entry.path == path);
             let refusal = Refusal::new(StatusCode::UNAUTHORIZED, "send a token");
-            let response = entry.expect("there is such a route").refuse(refusal);
+            let response = TestRequest::default().to_srv_response(refusal.into());
+            let described = as_described(entry.expect("there is such a route"), response);
+            let response = actix_rt::System::new().block_on(described);
             assert!(response.headers().contains_key(header::WWW_AUTHENTICATE));
             response.headers().get(header::CONTENT_TYPE).cloned()
         };

@@ -18,7 +18,8 @@ const OPTIONS: [&str; 4] = [
 
 /// Routes that nobody can ask in passing: one ends the job, one takes long, three need the job's permission, and the others need an
 /// order or a program.
-const LEFT_OUT: [&str; 11] = [
+const LEFT_OUT: [&str; 12] = [
+    "/tidegate/v1/jobs/{job}/vertices/{vertex}/records",
     "/tidegate/v1/jobs/{job}/state",
     "/tidegate/v1/jobs/{job}/state/{uid}/{name}",
     "/tidegate/v1/jobs/{job}/subtasks/{subtask}/flame-graph",

@@ -26,15 +26,15 @@ pub(super) const ROUTES: &[Entry] = routes! {
     /// Describes the process of the JobManager.
     GET(Read) "/jobmanager/environment" => environment;
     /// Lists the metrics of the JobManager, or returns those of get.
-    GET(Read) "/jobmanager/metrics" => jobmanager_metrics;
+    GET(Read) "/jobmanager/metrics" => jobmanager_metrics, asks::<Choice>();
     /// Lists the TaskManagers.
     GET(Read) "/taskmanagers" => taskmanagers;
     /// Lists the metrics of all TaskManagers, or returns those of get.
-    GET(Read) "/taskmanagers/metrics" => all_metrics;
+    GET(Read) "/taskmanagers/metrics" => all_metrics, asks::<Choice>();
     /// Describes a TaskManager.
     GET(Read) "/taskmanagers/{id}" => taskmanager;
     /// Lists the metrics of a TaskManager, or returns those of get.
-    GET(Read) "/taskmanagers/{id}/metrics" => own_metrics;
+    GET(Read) "/taskmanagers/{id}/metrics" => own_metrics, asks::<Choice>();
 };
 
 async fn config_info() -> Answer {

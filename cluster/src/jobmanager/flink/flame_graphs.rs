@@ -7,6 +7,7 @@ use crate::jobmanager::http::{Entry, routes};
 use crate::jobmanager::jobs::masters::query_master;
 use crate::jobmanager::relay::{MasterAddress, Masters};
 use actix_web::web::Data;
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::HashMap;
@@ -29,7 +30,7 @@ const NOT_READY: i64 = -3;
 
 pub(super) const ROUTES: &[Entry] = routes! {
     /// Returns the functions in which the busiest subtask of a vertex spends its time, or the subtask subtaskindex.
-    GET(Read) "/jobs/{id}/vertices/{vertex}/flamegraph" => flame_graph;
+    GET(Read) "/jobs/{id}/vertices/{vertex}/flamegraph" => flame_graph, asks::<Choice>();
 };
 
 /// The latest flame graphs of subtasks, which all threads of the server share.
@@ -58,10 +59,12 @@ impl FlameGraphs {
     }
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 struct Choice {
+    /// `full`, `on_cpu` or `off_cpu`.
     #[serde(rename = "type")]
     kind: Option<String>,
+    /// The subtask; by default, the busiest one.
     #[serde(rename = "subtaskindex")]
     subtask: Option<u32>,
 }

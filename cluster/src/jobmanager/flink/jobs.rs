@@ -15,6 +15,7 @@ use crate::registry::{ClusterState, JobRecord};
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Path};
 use futures_util::future::try_join_all;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::cmp::Reverse;
@@ -29,7 +30,7 @@ pub(super) const ROUTES: &[Entry] = routes! {
     /// Lists all jobs.
     GET(Read) "/jobs/overview" => jobs_overview;
     /// Lists the metrics of all jobs, or returns those of get.
-    GET(Read) "/jobs/metrics" => all_metrics;
+    GET(Read) "/jobs/metrics" => all_metrics, asks::<Choice>();
     /// Lists all jobs as applications.
     GET(Read) "/applications/overview" => applications;
     /// Describes a job as an application.
@@ -45,13 +46,13 @@ pub(super) const ROUTES: &[Entry] = routes! {
     /// Returns the settings of a job.
     GET(Read) "/jobs/{id}/config" => config_of;
     /// Returns the failures of a job.
-    GET(Read) "/jobs/{id}/exceptions" => exceptions;
+    GET(Read) "/jobs/{id}/exceptions" => exceptions, asks::<Limit>();
     /// Lists the accumulators of a job: there are none.
     GET(Read) "/jobs/{id}/accumulators" => accumulators;
     /// Returns the result of a job after its end.
     GET(Read) "/jobs/{id}/execution-result" => result;
     /// Lists the metrics of a job, or returns those of get.
-    GET(Read) "/jobs/{id}/metrics" => job_metrics;
+    GET(Read) "/jobs/{id}/metrics" => job_metrics, asks::<Choice>();
     /// Lists the settings of the JobManager.
     GET(Read) "/jobs/{id}/jobmanager/config" => jobmanager_config;
     /// Describes the process of the JobManager.
@@ -239,8 +240,9 @@ async fn config_of(view: JobView) -> Answer {
     }))
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 struct Limit {
+    /// The most failures in the answer.
     #[serde(rename = "maxExceptions")]
     exceptions: Option<usize>,
 }

@@ -3,6 +3,7 @@
 use super::FlinkError;
 use super::query::invalid_option;
 use crate::jobmanager::jobs::orders::is_id;
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,12 +13,17 @@ use std::time::Duration;
 const AGGREGATES: [&str; 5] = ["min", "max", "avg", "sum", "skew"];
 
 /// The requested metrics, separated by commas, and the aggregates over several subtasks or processes.
-#[derive(Default, Deserialize)]
+#[derive(Default, Deserialize, JsonSchema)]
 pub(super) struct Choice {
+    /// The metrics, with commas between them. Without it, the answer lists their names.
     pub get: Option<String>,
+    /// Where values are combined: some of `min`, `max`, `sum`, `avg` and `skew`.
     pub agg: Option<String>,
+    /// Where subtasks are combined: their numbers, such as `0-3,7`.
     pub subtasks: Option<String>,
+    /// Where jobs are combined: their ids.
     jobs: Option<String>,
+    /// Where TaskManagers are combined: their ids.
     taskmanagers: Option<String>,
 }
 

@@ -9,7 +9,7 @@ use crate::jobmanager::jobs::orders::{Orders, check_id, give_order};
 use crate::jobmanager::jobs::rescale::{RescaleOptions, Rescaler, rescale};
 use crate::jobmanager::state::Cluster;
 use crate::registry::OrderRecord;
-use actix_web::http::{Method, StatusCode};
+use actix_web::http::Method;
 use actix_web::web::{Bytes, Data, Json, Path};
 use actix_web::{HttpRequest, HttpResponse, web};
 use schemars::JsonSchema;
@@ -27,17 +27,17 @@ use tidegate_engine::sync::Mutex;
 
 pub(super) const ROUTES: &[Entry] = routes! {
     /// Cancels a job.
-    PATCH(Change) "/jobs/{id}" => cancel;
+    PATCH(Change) "/jobs/{id}" => cancel, asks::<Mode>(), accepts();
     /// Cancels a job, for links.
-    GET(Change) "/jobs/{id}/yarn-cancel" => cancel_by_link;
+    GET(Change) "/jobs/{id}/yarn-cancel" => cancel_by_link, accepts();
     /// Takes a savepoint.
-    POST(Change) "/jobs/{id}/savepoints" => savepoint, takes::<SavepointRequest>();
+    POST(Change) "/jobs/{id}/savepoints" => savepoint, takes::<SavepointRequest>(), accepts();
     /// Returns the outcome of a savepoint.
     GET(Read) "/jobs/{id}/savepoints/{order}" => savepoint_status;
     /// Ends a job with a savepoint.
-    POST(Change) "/jobs/{id}/stop" => stop, takes::<StopRequest>();
+    POST(Change) "/jobs/{id}/stop" => stop, takes::<StopRequest>(), accepts();
     /// Takes a checkpoint.
-    POST(Change) "/jobs/{id}/checkpoints" => checkpoint, takes::<CheckpointRequest>();
+    POST(Change) "/jobs/{id}/checkpoints" => checkpoint, takes::<CheckpointRequest>(), accepts();
     // Statistics of checkpoints have similar paths, but no id of 32 digits.
     /// Returns the outcome of a checkpoint.
     GET(Read) "/jobs/{id}/checkpoints/{order:[0-9a-fA-F]{32}}" => checkpoint_status;
@@ -51,8 +51,9 @@ pub(super) const ROUTES: &[Entry] = routes! {
     PUT(Change) "/jobs/{id}/resource-requirements" => require, takes::<BTreeMap<String, Requirement>>();
 };
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 struct Mode {
+    /// Only `cancel`.
     mode: Option<String>,
 }
 
@@ -170,7 +171,7 @@ fn find(cluster: &Cluster, id: &str, order: &str) -> Result<(OrderRecord, bool),
 /// Returns the outcome of an order. A failure becomes an HTTP error, because in a successful answer Flink's clients expect a
 /// serialized Java exception.
 fn outcome(order: OrderRecord, has_ended: bool, success: impl FnOnce(String) -> Value) -> Answer {
-    let failed = |text| FlinkError { status: StatusCode::INTERNAL_SERVER_ERROR, text };
+    let failed = FlinkError::conflict;
     match order.answer {
         Some(Ok(text)) => {
             ok(json!({ "status": { "id": "COMPLETED" }, "operation": success(text) }))

@@ -7,7 +7,7 @@ use super::{Answer, FlinkError, body, local_path, ok};
 use crate::jobmanager::http::{Entry, IGNORED_SETTINGS, Permission, routes};
 use crate::jobmanager::jobs::logs::Logs;
 use crate::jobmanager::jobs::orders::check_id;
-use crate::jobmanager::jobs::plans::plan_of;
+use crate::jobmanager::jobs::plans::{fit_to_plan, plan_of};
 use crate::jobmanager::jobs::scripts::check_script;
 use crate::jobmanager::jobs::start::add_job;
 use crate::jobmanager::programs::routes::{check_accepts_programs, share};
@@ -32,15 +32,15 @@ pub(super) const ROUTES: &[Entry] = routes! {
     /// Lists the stored programs.
     GET(Read) "/jars" => list;
     /// Stores a program, from the field jarfile of a form.
-    POST(Manage) "/jars/upload" => upload, takes_program();
+    POST(Manage) "/jars/upload" => upload, takes_form();
     /// Removes a stored program.
     DELETE(Manage) "/jars/{id}" => delete_program;
     /// Returns the graph of a stored program.
-    POST(Start) "/jars/{id}/plan" => plan, takes::<StartOptions>();
+    POST(Start) "/jars/{id}/plan" => plan, takes::<StartOptions>(), asks::<StartOptions>();
     /// Returns the graph of a stored program.
-    GET(Start) "/jars/{id}/plan" => plan;
+    GET(Start) "/jars/{id}/plan" => plan, asks::<StartOptions>();
     /// Starts a stored program as a job.
-    POST(Start) "/jars/{id}/run" => run, takes::<StartOptions>();
+    POST(Start) "/jars/{id}/run" => run, takes::<StartOptions>(), asks::<StartOptions>();
 };
 
 async fn list(cluster: Data<Cluster>) -> Answer {
@@ -111,13 +111,18 @@ async fn delete_program(id: Path<String>, cluster: Data<Cluster>) -> Answer {
 struct StartOptions {
     #[serde(rename = "programArgsList")]
     arguments: Option<Vec<String>>,
+    /// The arguments, with spaces between them.
     #[serde(rename = "programArgs", alias = "program-args")]
     line: Option<String>,
+    /// The arguments, with commas between them.
     #[serde(rename = "programArg")]
     list: Option<String>,
+    /// The parallelism of the job.
     parallelism: Option<u32>,
+    /// The savepoint from which it starts.
     #[serde(rename = "savepointPath")]
     savepoint: Option<String>,
+    /// Drops the state of operators that the program doesn't have.
     #[serde(rename = "allowNonRestoredState")]
     allow: Option<bool>,
     /// The id of the new job, 32 hexadecimal digits. A client that repeats a request with it starts one job.
@@ -139,7 +144,7 @@ impl StartOptions {
             parallelism: body.parallelism.or(query.parallelism),
             savepoint: body.savepoint.or(query.savepoint),
             allow: body.allow.or(query.allow),
-            job: body.job,
+            job: body.job.or(query.job),
             configuration: body.configuration,
         })
     }
@@ -246,12 +251,8 @@ async fn run(
     check_is_new(&cluster, &job)?;
     check_script(&cluster, &programs, *caller, &spec).await?;
 
-    // The number of slots follows from the plan.
     let plan = plan_of(&logs, &spec).await?;
-    let parallelism = || plan.vertices.iter().map(|vertex| vertex.parallelism);
-    spec.name = plan.job.clone();
-    spec.slots = parallelism().max().unwrap_or(1);
-    spec.subtasks = parallelism().sum();
+    fit_to_plan(&mut spec, &plan);
 
     // A repeated request may have submitted the job in the meantime.
     check_is_new(&cluster, &job)?;

@@ -1,8 +1,7 @@
 //! The shapes of Flink's answers. Its clients reject unknown fields, so these shapes are complete.
 //!
 //! `shapes.txt` has a line for each: method, path, and the shape in Flink 2.3. `n`, `s` and `b` are a number, a
-//! string and a boolean, and `?` is any value. A field with `?` is optional, and `{id}` is any id. A path has several lines if
-//! options change the answer.
+//! string and a boolean, and `?` is any value. A field with `?` is optional, one with `|` may be null, and `{id}` is any id.
 
 use serde_json::{Map, Value, json};
 
@@ -10,18 +9,9 @@ const SHAPES: &str = include_str!("shapes.txt");
 
 /// Returns the JSON schema of an answer.
 pub(in crate::jobmanager) fn shape_of(method: &str, path: &str) -> Option<Value> {
-    let lines = SHAPES.lines().filter_map(|line| {
-        let (line_method, shape) = line.split_once(' ')?;
-        let (line_path, shape) = shape.split_once(' ')?;
-        (line_method == method && line_path == path).then_some(shape)
-    });
-    let mut schemas: Vec<Value> =
-        lines.filter_map(|shape| Some(schema(&serde_json::from_str(shape).ok()?))).collect();
-
-    match schemas.len() {
-        0 | 1 => schemas.pop(),
-        _ => Some(json!({ "anyOf": schemas })),
-    }
+    let route = format!("{method} {path} ");
+    let shape = SHAPES.lines().find_map(|line| line.strip_prefix(&route))?;
+    Some(schema(&serde_json::from_str(shape).ok()?))
 }
 
 fn schema(shape: &Value) -> Value {
@@ -46,9 +36,16 @@ fn schema(shape: &Value) -> Value {
 }
 
 fn object(fields: &Map<String, Value>) -> Value {
-    let name = |field: &str| field.trim_end_matches('?').to_owned();
-    let properties = fields.iter().map(|(field, shape)| (name(field), schema(shape)));
-    let required = fields.keys().filter(|field| !field.ends_with('?'));
+    let name = |field: &str| field.trim_end_matches(['?', '|']).to_owned();
+    let properties = fields.iter().map(|(field, shape)| {
+        let plain = schema(shape);
+        let may_be_null = field.ends_with('|');
+        (
+            name(field),
+            if may_be_null { json!({ "anyOf": [plain, { "type": "null" }] }) } else { plain },
+        )
+    });
+    let required = fields.keys().filter(|field| !field.ends_with('?')).map(|field| name(field));
     json!({
         "type": "object",
         "properties": properties.collect::<Map<_, _>>(),

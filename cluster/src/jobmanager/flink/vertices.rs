@@ -23,7 +23,7 @@ pub(super) const ROUTES: &[Entry] = routes! {
     /// Returns the back pressure of the subtasks of a vertex.
     GET(Read) "/jobs/{id}/vertices/{vertex}/backpressure" => pressure;
     /// Lists the metrics of the subtasks of a vertex, or returns those of get.
-    GET(Read) "/jobs/{id}/vertices/{vertex}/metrics" => vertex_metrics;
+    GET(Read) "/jobs/{id}/vertices/{vertex}/metrics" => vertex_metrics, asks::<Choice>();
     /// Returns the watermarks of the subtasks of a vertex.
     GET(Read) "/jobs/{id}/vertices/{vertex}/watermarks" => watermarks;
     /// Returns the times of the statuses of the subtasks of a vertex.
@@ -33,13 +33,13 @@ pub(super) const ROUTES: &[Entry] = routes! {
     /// Lists the accumulators of subtasks: there are none.
     GET(Read) "/jobs/{id}/vertices/{vertex}/subtasks/accumulators" => subtask_accumulators;
     /// Lists the metrics of subtasks, or returns those of get for all together.
-    GET(Read) "/jobs/{id}/vertices/{vertex}/subtasks/metrics" => all_metrics;
+    GET(Read) "/jobs/{id}/vertices/{vertex}/subtasks/metrics" => all_metrics, asks::<Choice>();
     /// Describes the latest attempt of a subtask.
     GET(Read) "/jobs/{id}/vertices/{vertex}/subtasks/{subtask}" => subtask;
     /// Describes an attempt of a subtask.
     GET(Read) "/jobs/{id}/vertices/{vertex}/subtasks/{subtask}/attempts/{attempt}" => attempt;
     /// Lists the metrics of a subtask, or returns those of get.
-    GET(Read) "/jobs/{id}/vertices/{vertex}/subtasks/{subtask}/metrics" => subtask_metrics;
+    GET(Read) "/jobs/{id}/vertices/{vertex}/subtasks/{subtask}/metrics" => subtask_metrics, asks::<Choice>();
     /// Describes a vertex and its subtasks.
     GET(Read) "/jobs/{id}/vertices/{vertex}" => details;
 };

@@ -1,13 +1,11 @@
 //! The description of a route: its path, permission, handler, and the types of its request and answer.
 
-use super::permission::{Permission, Refusal};
+use super::permission::Permission;
 use crate::actor::Mailbox;
 use actix::Actor;
-use actix_web::body::BoxBody;
 use actix_web::http::Method;
-use actix_web::http::header::{self, HeaderValue};
 use actix_web::web::Data;
-use actix_web::{FromRequest, HttpRequest, HttpResponse, Route, dev::Payload};
+use actix_web::{FromRequest, HttpRequest, Route, dev::Payload};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use std::convert::Infallible;
 use std::future::{Ready, ready};
@@ -28,6 +26,8 @@ pub(crate) enum Content {
     Small,
     /// A program, which the handler writes to disk while it arrives.
     Program,
+    /// A form with such a program in the field `jarfile`.
+    ProgramInForm,
 }
 
 /// Returns the JSON schema of a type.
@@ -58,6 +58,14 @@ pub(crate) struct Entry {
     pub takes: Option<Describe>,
     /// The type of its answers. For Flink's API, `flink/shapes.txt` has them.
     pub answers: Answers,
+    /// The type of the options in its query, if it has any.
+    pub asks: Option<Describe>,
+    /// The status of a success.
+    pub status: u16,
+    /// The status and the type of a failure that is JSON.
+    pub fails: Option<(u16, Describe)>,
+    /// The parameter of its path that is the id of something new.
+    pub new_id: Option<&'static str>,
     pub handler: fn(Route) -> Route,
 }
 
@@ -78,6 +86,10 @@ impl Entry {
             is_idempotent: false,
             content: Content::Small,
             takes: None,
+            asks: None,
+            status: 200,
+            fails: None,
+            new_id: None,
             answers: Answers::Nothing,
             handler,
         }
@@ -113,6 +125,26 @@ impl Entry {
         Entry { answers: Answers::Json(SchemaGenerator::subschema_for::<T>), ..self }
     }
 
+    /// Sets the type of the options in its query.
+    pub const fn asks<T: JsonSchema>(self) -> Self {
+        Entry { asks: Some(SchemaGenerator::subschema_for::<T>), ..self }
+    }
+
+    /// Says that it answers with 202, before the work is done.
+    pub const fn accepts(self) -> Self {
+        Entry { status: 202, ..self }
+    }
+
+    /// Sets the type of the JSON with which it answers a failure.
+    pub const fn fails<T: JsonSchema>(self, status: u16) -> Self {
+        Entry { fails: Some((status, SchemaGenerator::subschema_for::<T>)), ..self }
+    }
+
+    /// Names the parameter of its path that must be a whole id, which the client chooses.
+    pub const fn creates(self, parameter: &'static str) -> Self {
+        Entry { new_id: Some(parameter), ..self }
+    }
+
     /// Sets the media type of answers that are not JSON.
     pub const fn answers_with(self, kind: &'static str) -> Self {
         Entry { answers: Answers::Other(kind), ..self }
@@ -123,23 +155,14 @@ impl Entry {
         self.reads() || self.is_idempotent || self.needs >= Permission::Internal
     }
 
-    /// Returns a refusal in the format that this route's clients expect: those of Flink only read JSON.
-    pub fn refuse(&self, refusal: Refusal) -> HttpResponse {
-        let is_ours = self.path.starts_with("/tidegate/") || self.needs == Permission::Nothing;
-        if is_ours {
-            return refusal.into();
-        }
-
-        let text = serde_json::json!({ "errors": [refusal.reason] }).to_string();
-        let mut response = HttpResponse::from(refusal).set_body(BoxBody::new(text));
-        let json = HeaderValue::from_static("application/json");
-        response.headers_mut().insert(header::CONTENT_TYPE, json);
-        response
-    }
-
     /// Lets the handler read the body, because a program is too large for memory.
     pub const fn takes_program(self) -> Self {
         Entry { content: Content::Program, ..self }
+    }
+
+    /// Lets the handler read a form with a program.
+    pub const fn takes_form(self) -> Self {
+        Entry { content: Content::ProgramInForm, ..self }
     }
 }
 

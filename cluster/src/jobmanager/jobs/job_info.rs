@@ -23,7 +23,7 @@ pub(crate) const ROUTES: &[Entry] = routes! {
     /// Returns the pace of a job's last ten minutes over all runs, with its rescales, upgrades and restarts.
     GET(Read) "/tidegate/v1/jobs/{job}/timeline" => timeline, answers::<Vec<TimelinePoint>>();
     /// Submits a job that has ended again, from its newest checkpoint or savepoint; returns the id of the new job.
-    POST(Change) "/tidegate/v1/jobs/{job}/resume" => resume, answers::<String>();
+    POST(Change) "/tidegate/v1/jobs/{job}/resume" => resume, answers::<String>(), asks::<NewJob>();
 };
 
 /// The program and the settings of a job, and its history. Secrets are hidden.
@@ -81,8 +81,9 @@ fn configuration(spec: &JobSpec) -> BTreeMap<String, String> {
         .collect()
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 struct NewJob {
+    /// The id of the new job, 32 hexadecimal digits. A repeated request with it starts one job.
     id: Option<String>,
 }
 

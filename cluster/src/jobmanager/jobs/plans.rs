@@ -4,7 +4,7 @@ use super::logs::{Logs, process_log};
 use crate::jobmanager::http::Failure;
 use crate::jobmanager::scheduler::{RunErrand, environment};
 use std::time::Duration;
-use tidegate_actors::cluster_client::{JobSpec, ProcessOrder};
+use tidegate_actors::cluster_client::{JobSpec, ProcessEnd, ProcessOrder};
 use tidegate_actors::runner::random_id;
 use tidegate_engine::graph::Plan;
 
@@ -14,8 +14,18 @@ const PLAN_TIMEOUT: Duration = Duration::from_secs(30);
 /// The most characters of a program's output in an error message.
 const MAX_QUOTED_CHARS: usize = 2_000;
 
+/// The result of a process that was asked for its plan.
+pub(super) struct PlanRun {
+    pub printed: String,
+    end: ProcessEnd,
+}
+
 /// Returns the plan of a job.
 pub(crate) async fn plan_of(logs: &Logs, spec: &JobSpec) -> Result<Plan, Failure> {
+    run_for_plan(logs, spec).await?.plan()
+}
+
+pub(super) async fn run_for_plan(logs: &Logs, spec: &JobSpec) -> Result<PlanRun, Failure> {
     let mut arguments = spec.arguments.clone();
     arguments.push("--plan=json".to_owned());
     let key = format!("plan/{}", random_id());
@@ -45,16 +55,38 @@ pub(crate) async fn plan_of(logs: &Logs, spec: &JobSpec) -> Result<Plan, Failure
         return Err(Failure::Invalid(reason));
     };
 
-    // The log has other messages, too.
-    let plan = text.match_indices('{').find_map(|(start, _)| {
-        // The program may print more after its plan.
-        serde_json::Deserializer::from_str(&text[start..]).into_iter::<Plan>().next()?.ok()
-    });
-    plan.ok_or_else(|| {
-        // Programs print an invalid argument first, and then their usage. A program that could not start has printed nothing.
-        let printed: String = text.trim().chars().take(MAX_QUOTED_CHARS).collect();
-        let printed = if printed.is_empty() { ended.last_words } else { printed };
-        let status = ended.status;
-        Failure::Invalid(format!("the program printed no plan and ended with {status}:\n{printed}"))
-    })
+    Ok(PlanRun { printed: text, end: ended })
+}
+
+impl PlanRun {
+    pub fn plan(&self) -> Result<Plan, Failure> {
+        let PlanRun { printed, end } = self;
+        // The log has other messages, too.
+        let plan = printed.match_indices('{').find_map(|(start, _)| {
+            // The program may print more after its plan.
+            serde_json::Deserializer::from_str(&printed[start..]).into_iter::<Plan>().next()?.ok()
+        });
+
+        plan.ok_or_else(|| {
+            // Programs print an invalid argument first, and then their usage. A program that could not start has printed nothing.
+            let printed = if printed.trim().is_empty() { &end.last_words } else { printed.trim() };
+            let status = &end.status;
+            Failure::Invalid(format!(
+                "the program printed no plan and ended with {status}:\n{printed:.MAX_QUOTED_CHARS$}"
+            ))
+        })
+    }
+}
+
+/// Gives a job the size that its plan has, and the name unless it has one.
+pub(crate) fn fit_to_plan(spec: &mut JobSpec, plan: &Plan) {
+    let parallelism = || plan.vertices.iter().map(|vertex| vertex.parallelism);
+    spec.slots = parallelism().max().unwrap_or(1);
+    spec.subtasks = parallelism().sum();
+    // The plans of programs up to version 0.1.1 don't tell this.
+    spec.checkpoints |= plan.checkpoints;
+
+    if spec.name.is_empty() {
+        spec.name.clone_from(&plan.job);
+    }
 }

@@ -11,6 +11,7 @@ use crate::jobmanager::state::Cluster;
 use crate::registry::{Command, HandoverChange, JobRecord, Refused, WorkerSite};
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Json, Path, Query};
+use schemars::JsonSchema;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +25,7 @@ use tidegate_engine::graph::PlanVertex;
 pub(crate) const ROUTES: &[Entry] = routes! {
     /// Changes the parallelism of a job. The option in-place=true restarts it; with handover=ID, the answer doesn't wait for the
     /// handover.
-    POST(Change) "/tidegate/v1/jobs/{job}/parallelism" => set_parallelism, takes::<u32>();
+    POST(Change) "/tidegate/v1/jobs/{job}/parallelism" => set_parallelism, takes::<u32>(), asks::<RescaleOptions>(), answers::<Option<Rescaled>>();
 };
 
 /// All that it takes to rescale a job: its plan comes from its master, or from the log of a process that prints it.
@@ -36,7 +37,7 @@ pub(crate) struct Rescaler {
 }
 
 /// The options of a request to rescale a job.
-#[derive(Default, Deserialize)]
+#[derive(Default, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "kebab-case")]
 pub(crate) struct RescaleOptions {
     /// `true` if the job restarts even if a handover is possible.
@@ -61,10 +62,8 @@ async fn set_parallelism(
     }
 
     let rescaled = rescale_job(&rescaler, &id, *wanted, &options).await?;
-    Ok(match options.handover {
-        Some(_) => HttpResponse::Ok().json(rescaled),
-        None => HttpResponse::Ok().finish(),
-    })
+    // The first version of `tidegate` names no handover, and fails on any other answer than null.
+    Ok(HttpResponse::Ok().json(options.handover.is_some().then_some(rescaled)))
 }
 
 /// Changes the parallelism of all vertices that use that of the job.

@@ -1,7 +1,9 @@
 //! The routes of jobs. Requests for details are forwarded to the job's master.
 
+use super::logs::Logs;
 use super::masters::start_response;
 use super::orders::{Orders, check_id, find, give_order};
+use super::specs::{check_environment, complete};
 use super::start::add_job;
 use crate::actor::Mailbox;
 use crate::jobmanager::forward::relay;
@@ -10,23 +12,27 @@ use crate::jobmanager::relay::{MasterAddress, Masters};
 use crate::jobmanager::scheduler::Scheduler;
 use crate::jobmanager::state::{Cluster, ProgramStore, Sessions, master_key};
 use crate::registry::{JobRecord, Origin};
-use actix_web::http::header;
+use actix_web::http::{Method, header};
 use actix_web::web::{Bytes, Data, Json, Path, Query, ReqData};
 use actix_web::{HttpRequest, HttpResponse};
 use futures_util::stream;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 use tidegate_actors::cluster_client::{JobEnd, JobReport, JobSpec, OrderAction};
 use tidegate_actors::figures::JobFigures;
 use tidegate_actors::flame_graph::FlameGraph;
+use tidegate_actors::http::options::{After, Count, Seconds, Selection, SubtaskQuery, Wanted};
 use tidegate_actors::http::{
-    ChosenSubtasks, JobDescription, RecordSample, StateDescription, StateEntries,
+    ChartMetric, ChosenSubtasks, DeadLetterReport, JobDescription, OperatorRecords, RecordSample,
+    Retried, StateDescription, StateEntries,
 };
 use tidegate_actors::journal::{JobEvent, JobRestart, JobStatus};
 use tidegate_actors::telemetry::Observation;
 use tidegate_engine::checkpoint::CheckpointHistory;
+use tidegate_engine::job::LetterChoice;
 
 /// The time between two checks for changes in the list of jobs. The list of a thousand jobs has 500 kB.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -47,14 +53,14 @@ pub(crate) const ROUTES: &[Entry] = routes! {
     GET(Read) "/tidegate/v1/live" => live, answers_with("text/event-stream");
     /// Starts a stored program as a job with this id, and with by-name=true from the state of the latest job with its name,
     /// unless without-state=true; a repeated request has no second effect.
-    POST(Start) "/tidegate/v1/jobs/{job}/submit" => submit, idempotent(), takes::<JobSpec>();
+    POST(Start) "/tidegate/v1/jobs/{job}/submit" => submit, idempotent(), takes::<JobSpec>(), asks::<SubmitOptions>(), creates("job");
     /// Returns the end of a job; null while it runs.
     GET(Read) "/tidegate/v1/jobs/{job}/end" => end, answers::<Option<JobEnd>>();
     /// Returns the entry of a job in the list.
     GET(Read) "/tidegate/v1/jobs/{job}/summary" => summary, answers::<JobSummary>();
     /// Orders a job to take a checkpoint or savepoint, to stop or to cancel; a repeated request with the same id has no second
     /// effect.
-    POST(Change) "/tidegate/v1/jobs/{job}/orders" => order, takes::<OrderAction>(), answers::<String>();
+    POST(Change) "/tidegate/v1/jobs/{job}/orders" => order, takes::<OrderAction>(), answers::<String>(), asks::<OrderId>();
     /// Returns the answer to an order; null until it has one.
     GET(Read) "/tidegate/v1/jobs/{job}/orders/{order}" => answer, answers::<Option<Result<String, String>>>();
     /// Describes the graph and the settings of a job.
@@ -66,11 +72,11 @@ pub(crate) const ROUTES: &[Entry] = routes! {
     /// Returns the metrics of the last ten minutes.
     GET(Read) "/tidegate/v1/jobs/{job}/history" => forward_to_master, answers::<Vec<JobFigures>>();
     /// Returns subtasks, chosen by vertex, filter, sort and limit.
-    GET(Read) "/tidegate/v1/jobs/{job}/subtasks" => forward_to_master, answers::<ChosenSubtasks<'static>>();
+    GET(Read) "/tidegate/v1/jobs/{job}/subtasks" => forward_to_master, answers::<ChosenSubtasks<'static>>(), asks::<SubtaskQuery>();
     /// Returns the functions in which the thread of some subtasks spends the next seconds.
-    GET(Read) "/tidegate/v1/jobs/{job}/subtasks/{subtask}/flame-graph" => forward_to_master, answers::<FlameGraph>();
+    GET(Read) "/tidegate/v1/jobs/{job}/subtasks/{subtask}/flame-graph" => forward_to_master, answers::<FlameGraph>(), asks::<Seconds>();
     /// Returns the events after the number in the option after.
-    GET(Read) "/tidegate/v1/jobs/{job}/events" => forward_to_master, answers::<Vec<JobEvent>>();
+    GET(Read) "/tidegate/v1/jobs/{job}/events" => forward_to_master, answers::<Vec<JobEvent>>(), asks::<After>();
     /// Returns the latest checkpoints with the times of each subtask.
     GET(Read) "/tidegate/v1/jobs/{job}/checkpoints" => forward_to_master, answers::<CheckpointHistory>();
     /// Returns all of this at once.
@@ -78,11 +84,21 @@ pub(crate) const ROUTES: &[Entry] = routes! {
     /// Returns the raw counters of all subtasks.
     GET(Read) "/tidegate/v1/jobs/{job}/observe" => forward_to_master, answers::<Observation>();
     /// Returns records that pass an edge, if the job allows it.
-    GET(Read) "/tidegate/v1/jobs/{job}/edges/{edge}/records" => forward_to_master, answers::<RecordSample>();
+    GET(Read) "/tidegate/v1/jobs/{job}/edges/{edge}/records" => forward_to_master, answers::<RecordSample>(), asks::<Count>();
+    /// Returns the latest records of the sources and sinks of a vertex, if the job allows it.
+    GET(Read) "/tidegate/v1/jobs/{job}/vertices/{vertex}/records" => forward_to_master, answers::<Vec<OperatorRecords>>();
+    /// Lists the rejected records by reason, with examples if the job allows it.
+    GET(Read) "/tidegate/v1/jobs/{job}/dead-letters" => forward_to_master, answers::<DeadLetterReport>();
+    /// Gives dead letters that wait in a folder to their operator again.
+    POST(Change) "/tidegate/v1/jobs/{job}/dead-letters/retry" => forward_to_master, takes::<LetterChoice>(), answers::<Retried>();
+    /// Lists all metrics of a job by name, with the values of some.
+    GET(Read) "/tidegate/v1/jobs/{job}/metrics" => forward_to_master, answers::<BTreeMap<String, ChartMetric>>(), asks::<Wanted>();
+    /// Returns the SQL that defines a running job, without its secrets.
+    GET(Read) "/tidegate/v1/jobs/{job}/scripts" => forward_to_master, answers::<Vec<String>>();
     /// Lists the states with their types, if the job allows it.
     GET(Read) "/tidegate/v1/jobs/{job}/state" => forward_state_query, answers::<Vec<StateDescription>>();
     /// Returns the entries of a `key` in a state, or any `limit` entries, if the job allows it.
-    GET(Read) "/tidegate/v1/jobs/{job}/state/{uid}/{name}" => forward_state_query, answers::<StateEntries>();
+    GET(Read) "/tidegate/v1/jobs/{job}/state/{uid}/{name}" => forward_state_query, answers::<StateEntries>(), asks::<Selection>();
 };
 
 /// A job in the list of jobs.
@@ -191,21 +207,12 @@ async fn live(cluster: Data<Cluster>, scheduler: Mailbox<Scheduler>) -> HttpResp
         .streaming(events)
 }
 
-/// Rejects variables that load code. Users who may start stored programs must not be able to run other code.
-pub(crate) fn check_environment(spec: &JobSpec) -> Result<(), Failure> {
-    let loads_code = |name: &str| name.starts_with("LD_") || name == "GCONV_PATH";
-    if let Some((name, _)) = spec.environment.iter().find(|(name, _)| loads_code(name)) {
-        return Err(Failure::Invalid(format!(
-            "{name} can load other code into the program; set it where the TaskManagers start"
-        )));
-    }
-    Ok(())
-}
-
-#[derive(Default, Deserialize)]
+#[derive(Default, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "kebab-case")]
 struct SubmitOptions {
+    /// Starts from the state of the latest job with the same name.
     by_name: bool,
+    /// With `by-name`, follows that job without its state.
     without_state: bool,
 }
 
@@ -216,16 +223,19 @@ async fn submit(
     caller: ReqData<Permission>,
     cluster: Data<Cluster>,
     programs: Data<ProgramStore>,
+    logs: Data<Logs>,
 ) -> Answer {
     check_id("job id", &job)?;
     check_environment(&spec)?;
+    let mut spec = spec.into_inner();
+    complete(&mut spec, None, *caller, &cluster, &programs, &logs).await?;
 
     let origin = match (options.by_name, options.without_state) {
         (false, _) => Origin::Arguments,
         (true, false) => Origin::Name,
         (true, true) => Origin::NameWithoutState,
     };
-    add_job(&cluster, &programs, *caller, &job, spec.into_inner(), origin).await?;
+    add_job(&cluster, &programs, *caller, &job, spec, origin).await?;
     Ok(HttpResponse::Ok().finish())
 }
 
@@ -244,8 +254,9 @@ async fn summary(job: Path<String>, cluster: Data<Cluster>, sessions: Sessions) 
     Ok(HttpResponse::Ok().json(JobSummary::new(&id, &record, &sessions)))
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 struct OrderId {
+    /// An id for the order, so that a repeated request has no second effect.
     id: Option<String>,
 }
 
@@ -274,7 +285,7 @@ async fn answer(path: Path<(String, String)>, cluster: Data<Cluster>) -> Answer 
 }
 
 /// Forwards a request to the job's master. After the end of the job, its last report has the answer.
-async fn forward_to_master(request: HttpRequest, masters: Data<Masters>) -> Answer {
+async fn forward_to_master(request: HttpRequest, body: Bytes, masters: Data<Masters>) -> Answer {
     let job = request.match_info().get("job").unwrap_or_default();
     // After the job's id, the path is the same at the master.
     let path = request.path().splitn(6, '/').nth(5).unwrap_or_default();
@@ -292,7 +303,7 @@ async fn forward_to_master(request: HttpRequest, masters: Data<Masters>) -> Answ
         return Err(Failure::Missing(format!("job {id} does not run yet: {reason}")));
     };
 
-    let mut path_at_master = String::new();
+    let mut path_at_master = format!("/tidegate/v1/jobs/{id}");
     if !path.is_empty() {
         path_at_master.push_str(&format!("/{path}"));
     }
@@ -300,7 +311,8 @@ async fn forward_to_master(request: HttpRequest, masters: Data<Masters>) -> Answ
         path_at_master.push_str(&format!("?{}", request.query_string()));
     }
 
-    let request = master.request_job(&masters, &path_at_master);
+    let body = (request.method() == Method::POST).then_some(body);
+    let request = master.request(&masters, &path_at_master, body);
     let timeout =
         if path.ends_with("/flame-graph") { FLAME_GRAPH_TIMEOUT } else { RESPONSE_TIMEOUT };
     Ok(relay(start_response(request, &id, timeout).await?))
@@ -310,7 +322,7 @@ async fn forward_to_master(request: HttpRequest, masters: Data<Masters>) -> Answ
 async fn forward_state_query(request: HttpRequest, masters: Data<Masters>) -> Answer {
     let (_, job) = find(&masters.cluster, request.match_info().get("job").unwrap_or_default())?;
 
-    match forward_to_master(request, masters).await {
+    match forward_to_master(request, Bytes::new(), masters).await {
         Err(Failure::Missing(reason)) if job.end.is_none() => {
             Ok(HttpResponse::ServiceUnavailable().insert_header(("retry-after", 1)).body(reason))
         }

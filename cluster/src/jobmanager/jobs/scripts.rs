@@ -14,7 +14,7 @@ pub(crate) async fn check_script(
     caller: Permission,
     spec: &JobSpec,
 ) -> Result<(), Failure> {
-    if caller >= Permission::Manage || cluster.settings.submit_starts_sql {
+    if may_start_sql(cluster, caller) {
         return Ok(());
     }
     if cluster.replica.read(|state| state.jobs.values().any(|job| repeats(spec, job))) {
@@ -25,16 +25,24 @@ pub(crate) async fn check_script(
     fetch_if_missing(cluster, programs, &spec.artifact).await;
     match programs.runs_sql(&spec.artifact).await {
         Ok(false) => Ok(()),
-        Ok(true) => Err(Failure::Forbidden(
-            "a new script of SQL takes the role admin, as it can read and write the files of TaskManagers; so do other \
-             arguments or variables, another folder, and another job's savepoint. To allow them for the role submit, set security.sql.role: submit"
-                .to_owned(),
-        )),
+        Ok(true) => Err(script_refused()),
         Err(error) => Err(Failure::Invalid(format!(
             "could not read the program '{}': {error}; let an admin store it",
             spec.artifact
         ))),
     }
+}
+
+pub(super) fn may_start_sql(cluster: &Cluster, caller: Permission) -> bool {
+    caller >= Permission::Manage || cluster.settings.submit_starts_sql
+}
+
+pub(super) fn script_refused() -> Failure {
+    Failure::Forbidden(
+        "a new script of SQL takes the role admin, as it can read and write the files of TaskManagers; so do other \
+         arguments or variables, another folder, and another job's savepoint. To allow them for the role submit, set security.sql.role: submit"
+            .to_owned(),
+    )
 }
 
 /// Returns `true` if `spec` starts what a job runs or ran before its upgrade, and names no other state than that job's.

@@ -36,9 +36,23 @@ pub(super) fn hide_in_arguments(arguments: &[String]) -> Vec<String> {
             follows_secret =
                 argument.starts_with('-') && !argument.contains('=') && is_secret(argument);
 
-            if is_hidden { HIDDEN.to_owned() } else { hide_in_text(argument) }
+            if is_hidden { HIDDEN.to_owned() } else { hide_in_text(&hide_in_script(argument)) }
         })
         .collect()
+}
+
+/// Hides the secrets in options of SQL, as in `'password' = 'x'`. A job refuses them, but not within a comment.
+fn hide_in_script(text: &str) -> String {
+    let hide = |line: &str| {
+        let pieces: Vec<_> = line.split('\'').collect();
+        let names_secret =
+            |at: &[&str]| is_secret(at[0]) && at[1].trim() == "=" && !at[2].starts_with("${");
+        match pieces.windows(3).skip(1).position(names_secret) {
+            Some(index) => format!("{}'{HIDDEN}'", pieces[..index + 3].join("'")),
+            None => line.to_owned(),
+        }
+    };
+    text.split('\n').map(hide).collect::<Vec<_>>().join("\n")
 }
 
 /// Returns a text without the passwords of URLs, and without the secrets in pairs such as `password=..`.
@@ -105,6 +119,10 @@ mod tests {
             ("--conf=password=x --token=a,b", "--conf=password=****** --token=******"),
             ("--quiet-token -password x", "--quiet-token ****** ******"),
             ("--db=postgres://ann:mysecret=@db", "--db=postgres://ann:******@db"),
+            (
+                "'a.password'\t=\t'o''x',\n'token'\t='${T}'",
+                "'a.password'\t=\t'******'\n'token'\t='${T}'",
+            ),
             ("--password -abc", "--password ******"),
             ("--quiet-token --fast x", "--quiet-token --fast x"),
             (

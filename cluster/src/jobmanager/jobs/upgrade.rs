@@ -1,23 +1,25 @@
 //! The routes that hand a job over to another program, and show the progress of a handover.
 
 use super::handovers::{find_obstacle, prepare};
+use super::logs::Logs;
 use super::orders::{Orders, check_id, find};
-use super::routes::check_environment;
 use super::scripts::check_script;
+use super::specs::{check_environment, complete};
 use super::start::is_same_submission;
 use crate::jobmanager::http::{Answer, Entry, Failure, Permission, routes};
 use crate::jobmanager::state::{Cluster, ProgramStore};
 use crate::registry::arguments::allowing_non_restored_state;
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Json, Path, Query, ReqData};
+use schemars::JsonSchema;
 use serde::Deserialize;
-use tidegate_actors::cluster_client::{HandoverStatus, UpgradeRequest};
+use tidegate_actors::cluster_client::{HandoverOptions, HandoverStatus, JobSpec, UpgradeRequest};
 
 const PATH: &str = "/tidegate/v1/jobs/{job}/handovers/{handover}";
 
 pub(crate) const ROUTES: &[Entry] = routes! {
     /// Hands a job over to a stored program; a repeated request with the same id has no second effect.
-    POST(Start) PATH => upgrade, idempotent(), takes::<UpgradeRequest>();
+    POST(Start) PATH => upgrade, idempotent(), takes::<UpgradeRequest>(), asks::<UpgradeOptions>(), creates("handover");
     /// Returns the step or the result of a rescale or upgrade; null if it is unknown.
     GET(Read) PATH => status, answers::<Option<HandoverStatus>>();
 };
@@ -27,9 +29,10 @@ async fn status(path: Path<(String, String)>, cluster: Data<Cluster>) -> Answer 
     Ok(HttpResponse::Ok().json(record.handovers.status(&path.1)))
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Default, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "kebab-case")]
 struct UpgradeOptions {
+    /// Drops the state of operators that the new program doesn't have.
     allow_non_restored_state: bool,
 }
 
@@ -38,31 +41,50 @@ async fn upgrade(
     query: Query<UpgradeOptions>,
     request: Json<UpgradeRequest>,
     caller: ReqData<Permission>,
-    cluster: Data<Cluster>,
+    logs: Data<Logs>,
     orders: Data<Orders>,
     programs: Data<ProgramStore>,
 ) -> Answer {
+    let cluster = &orders.cluster;
     let (job, handover) = path.into_inner();
     let UpgradeRequest { spec, options } = request.into_inner();
     check_id("handover id", &handover)?;
-    let (id, record) = find(&cluster, &job)?;
+    let (id, record) = find(cluster, &job)?;
     // A repeated request finds the handover that it has started.
     if record.handovers.status(&handover).is_some() {
         return Ok(HttpResponse::Ok().finish());
     }
 
-    let refuse = |reason: &str| Failure::Invalid(format!("could not upgrade job {id}: {reason}"));
     // A request without a program is a rollback.
     let is_rollback = spec.is_none();
     let mut spec = spec
         .or_else(|| record.handovers.previous.as_deref().cloned())
-        .ok_or_else(|| refuse("it has had no upgrade that could be rolled back"))?;
+        .ok_or_else(|| refused(&id, "it has had no upgrade that could be rolled back"))?;
     check_environment(&spec)?;
     if query.allow_non_restored_state {
         spec.arguments = allowing_non_restored_state(&spec.arguments);
     }
     if !is_rollback {
-        check_script(&cluster, &programs, *caller, &spec).await?;
+        complete(&mut spec, Some(&record.spec), *caller, cluster, &programs, &logs).await?;
+        check_script(cluster, &programs, *caller, &spec).await?;
+    }
+
+    start_upgrade(&orders, &id, handover, spec, options).await?;
+    Ok(HttpResponse::Ok().finish())
+}
+
+/// Starts the handover of a job to a program that its caller may run.
+pub(super) async fn start_upgrade(
+    orders: &Orders,
+    job: &str,
+    handover: String,
+    mut spec: JobSpec,
+    options: HandoverOptions,
+) -> Result<(), Failure> {
+    // The job may have changed while its new program was planned.
+    let (id, record) = find(&orders.cluster, job)?;
+    if record.handovers.status(&handover).is_some() {
+        return Ok(());
     }
 
     let keeps_region = spec.region().is_none() || spec.region() == record.spec.region();
@@ -71,10 +93,13 @@ async fn upgrade(
         spec = record.spec.clone();
     }
     let changes = spec != record.spec || options.check;
-    if changes && let Some(reason) = find_obstacle(&orders, &id, &record, &spec, options).await? {
-        return Err(refuse(&reason));
+    if changes && let Some(reason) = find_obstacle(orders, &id, &record, &spec, options).await? {
+        return Err(refused(&id, &reason));
     }
 
-    prepare(&cluster, &id, &record, handover, spec, options).await?;
-    Ok(HttpResponse::Ok().finish())
+    prepare(&orders.cluster, &id, &record, handover, spec, options).await
+}
+
+fn refused(job: &str, reason: &str) -> Failure {
+    Failure::Invalid(format!("could not upgrade job {job}: {reason}"))
 }

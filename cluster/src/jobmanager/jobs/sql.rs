@@ -1,0 +1,250 @@
+//! The route that takes a script of SQL. It becomes the first argument of `tidegate-sql`, which is a program like any other.
+
+use super::logs::Logs;
+use super::orders::{Orders, check_id, find};
+use super::plans::{fit_to_plan, run_for_plan};
+use super::scripts::{may_start_sql, script_refused};
+use super::specs::{check_environment, keep_name, set_variable};
+use super::start::add_job;
+use super::upgrade::start_upgrade;
+use crate::jobmanager::http::{Answer, Entry, Failure, Permission, routes};
+use crate::jobmanager::programs::routes::fetch_if_missing;
+use crate::jobmanager::programs::sql_program::sql_program;
+use crate::jobmanager::state::{Cluster, ProgramStore};
+use crate::registry::Origin;
+use crate::registry::arguments::{allowing_non_restored_state, without_restore};
+use actix_web::HttpResponse;
+use actix_web::web::{Data, Json, ReqData};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use tidegate_actors::cluster_client::{HandoverOptions, JobSpec};
+use tidegate_actors::runner::random_id;
+use tidegate_engine::graph::Plan;
+
+/// Linux limits an argument to 128 KiB.
+const MAX_SCRIPT_BYTES: usize = 128_000;
+
+pub(crate) const ROUTES: &[Entry] = routes! {
+    /// Checks a script of SQL, submits it, or upgrades a job to it; this takes the role admin unless security.sql.role is submit.
+    POST(Start) "/tidegate/v1/sql" => run, takes::<SqlRequest>(), answers::<SqlAnswer>(), fails::<SqlError>(422);
+};
+
+/// A script, and what to do with it.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct SqlRequest {
+    /// The statements, up to 128 KB.
+    script: String,
+    /// `check` only plans it, `submit` starts it as a job, and `upgrade` hands `job` over to it.
+    action: Action,
+    /// For an upgrade: the id or the name of a running job of SQL.
+    job: Option<String>,
+    /// The id of the new job or of the handover. A repeated request with it has no second effect.
+    #[schemars(pattern("^[0-9a-fA-F]{32}$"))]
+    id: Option<String>,
+    /// Options of `tidegate sql`, such as `--parallelism=4`. Without them, an upgrade keeps the job's options and size.
+    arguments: Option<Vec<String>>,
+    /// The values of `${NAME}` in the script, which no route shows. An upgrade keeps the others.
+    #[serde(default)]
+    variables: BTreeMap<String, String>,
+    /// The folder on the TaskManagers at which relative paths start.
+    folder: Option<String>,
+    /// Drops the state of steps that the script doesn't have.
+    #[serde(default)]
+    allow_non_restored_state: bool,
+    /// The choices for an upgrade.
+    #[serde(default)]
+    options: HandoverOptions,
+}
+
+#[derive(Clone, Copy, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+enum Action {
+    Check,
+    Submit,
+    Upgrade,
+}
+
+/// The answer to a valid script.
+#[derive(Serialize, JsonSchema)]
+struct SqlAnswer {
+    /// The id of its job; `null` after a check.
+    job: Option<String>,
+    /// The id of the handover that an upgrade has started.
+    handover: Option<String>,
+    /// Doubts about the script.
+    warnings: Vec<String>,
+    /// The graph of its job.
+    plan: Plan,
+}
+
+/// A mistake in a script or in its options.
+#[derive(Serialize, JsonSchema)]
+struct SqlError {
+    /// The mistake, and the way to correct it.
+    message: String,
+    /// Its line, from 1; `null` if it has no place in the text.
+    line: Option<u64>,
+    /// Its column in characters, from 1.
+    column: Option<u64>,
+}
+
+impl SqlError {
+    /// Finds the error in the output of `tidegate-sql`.
+    fn find(printed: &str) -> Option<Self> {
+        let mut lines = printed.lines().skip_while(|line| !line.starts_with("error: "));
+        let first = lines.next()?.strip_prefix("error: ")?;
+
+        let with_place = || {
+            let (place, message) = first.strip_prefix("line ")?.split_once(": ")?;
+            let (line, column) = place.split_once(", column ")?;
+            Some(SqlError {
+                message: message.to_owned(),
+                line: line.parse().ok(),
+                column: column.parse().ok(),
+            })
+        };
+        with_place().or_else(|| {
+            let paragraph: Vec<_> =
+                [first].into_iter().chain(lines.take_while(|line| !line.is_empty())).collect();
+            Some(SqlError { message: paragraph.join("\n"), line: None, column: None })
+        })
+    }
+}
+
+impl SqlRequest {
+    fn check(&self) -> Result<(), Failure> {
+        let reason = match (self.action, &self.job) {
+            _ if self.script.len() > MAX_SCRIPT_BYTES => {
+                "it is longer than 128 KB; put long lists of values into a file, and join it"
+            }
+            _ if self.script.contains('\0') => "it has the character NUL; send it as UTF-8",
+            (Action::Upgrade, None) => "an upgrade needs the id or the name of a job; add \"job\"",
+            (Action::Check | Action::Submit, Some(_)) => {
+                "only an upgrade has a \"job\"; to check one, send the action upgrade with \"options\": {\"check\": true}"
+            }
+            _ => return self.id.iter().try_for_each(|id| check_id("id", id)),
+        };
+        Err(Failure::Invalid(format!("could not take the script: {reason}")))
+    }
+
+    /// Returns the job of this script. It has all that the request leaves out from the job that it upgrades.
+    fn spec(&self, artifact: String, upgraded: &JobSpec) -> JobSpec {
+        // With a line break, the text is neither an option nor the name of a file.
+        let mut arguments = vec![format!("{}\n", self.script)];
+        arguments.extend(self.arguments.clone().unwrap_or_else(|| options_of(upgraded)));
+        if self.allow_non_restored_state {
+            arguments = allowing_non_restored_state(&arguments);
+        }
+
+        let mut spec = JobSpec {
+            artifact,
+            arguments,
+            environment: upgraded.environment.clone(),
+            folder: self.folder.as_ref().unwrap_or(&upgraded.folder).clone(),
+            ..JobSpec::default()
+        };
+        for (name, value) in self.variables.clone() {
+            set_variable(&mut spec, name, value);
+        }
+        spec
+    }
+}
+
+/// Returns the arguments of a job without its script, and without those that were meant for one start.
+fn options_of(job: &JobSpec) -> Vec<String> {
+    let script = job.arguments.iter().max_by_key(|argument| argument.split_whitespace().count());
+    let mut arguments =
+        without_restore(&job.arguments).into_iter().filter(|argument| Some(argument) != script);
+
+    let mut options = Vec::new();
+    while let Some(argument) = arguments.next() {
+        match argument.as_str() {
+            "--job-rewind-event-time" => drop(arguments.next()),
+            "--allow-non-restored-state" => {}
+            other if other.starts_with("--job-rewind-event-time=") => {}
+            _ => options.push(argument),
+        }
+    }
+    options
+}
+
+/// Gives a plan the size to which a job was rescaled. Its vertices may have other numbers now.
+fn keep_size(spec: &mut JobSpec, plan: &mut Plan, upgraded: &JobSpec) {
+    let Some(size) = upgraded.parallelism.values().max() else { return };
+    for vertex in plan.vertices.iter_mut().filter(|vertex| !vertex.is_fixed) {
+        vertex.parallelism = vertex.max_parallelism.min(*size);
+        spec.parallelism.insert(vertex.id, vertex.parallelism);
+    }
+}
+
+/// Returns the id and the description of a job that runs SQL.
+async fn find_sql_job(
+    cluster: &Cluster,
+    programs: &ProgramStore,
+    job: &str,
+) -> Result<(String, JobSpec), Failure> {
+    let (id, record) = find(cluster, job)?;
+    fetch_if_missing(cluster, programs, &record.spec.artifact).await;
+
+    if matches!(programs.runs_sql(&record.spec.artifact).await, Ok(false)) {
+        return Err(Failure::Conflict(format!(
+            "could not upgrade job {id} to a script: it runs a program; submit a new job"
+        )));
+    }
+    Ok((id, record.spec))
+}
+
+async fn run(
+    Json(request): Json<SqlRequest>,
+    caller: ReqData<Permission>,
+    cluster: Data<Cluster>,
+    programs: Data<ProgramStore>,
+    orders: Data<Orders>,
+    logs: Data<Logs>,
+) -> Answer {
+    // Even a check reads files, to find their columns.
+    if !may_start_sql(&cluster, *caller) {
+        return Err(script_refused());
+    }
+    request.check()?;
+
+    let (upgraded_id, upgraded) = match &request.job {
+        Some(job) => find_sql_job(&cluster, &programs, job).await?,
+        None => Default::default(),
+    };
+    let mut spec = request.spec(sql_program(&cluster, &programs).await?, &upgraded);
+    check_environment(&spec)?;
+
+    let mut checked = spec.clone();
+    checked.arguments.push("--for-cluster".to_owned());
+    let run = run_for_plan(&logs, &checked).await?;
+    if let Some(error) = SqlError::find(&run.printed) {
+        return Ok(HttpResponse::UnprocessableEntity().json(error));
+    }
+
+    let mut plan = run.plan()?;
+    if request.arguments.is_none() {
+        keep_size(&mut spec, &mut plan, &upgraded);
+    }
+    fit_to_plan(&mut spec, &plan);
+
+    let id = request.id.unwrap_or_else(random_id).to_lowercase();
+    let (job, handover) = match request.action {
+        Action::Check => (None, None),
+        Action::Submit => {
+            add_job(&cluster, &programs, *caller, &id, spec, Origin::Arguments).await?;
+            (Some(id), None)
+        }
+        Action::Upgrade => {
+            keep_name(&mut spec, &upgraded);
+            start_upgrade(&orders, &upgraded_id, id.clone(), spec, request.options).await?;
+            (Some(upgraded_id), Some(id))
+        }
+    };
+
+    let printed = run.printed.lines().filter_map(|line| line.strip_prefix("warning: "));
+    let warnings = printed.map(str::to_owned).chain(plan.warnings.clone()).collect();
+    Ok(HttpResponse::Ok().json(SqlAnswer { job, handover, warnings, plan }))
+}
