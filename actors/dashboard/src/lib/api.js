@@ -3,10 +3,21 @@
 
 const KEY = 'tidegate-token';
 
+function parsed(text) {
+  try {
+    return JSON.parse(text) ?? {};
+  } catch {
+    return {};
+  }
+}
+
 export class Refused extends Error {
   constructor(status, text) {
-    super(text.trim() || `the server answered ${status}`);
+    const { errors, message, line, column } = parsed(text);
+    super(errors?.join(' ') || message || text.trim() || `the server answered ${status}`);
     this.status = status;
+    /** The place of a mistake in a script. */
+    this.place = line ? { line, column } : null;
   }
 }
 
@@ -17,7 +28,8 @@ export const token = {
 
 async function ask(path, { headers = {}, ...options } = {}) {
   if (token.get()) headers.authorization = `Bearer ${token.get()}`;
-  const answer = await fetch(`./tidegate/v1/${path}`, { headers, ...options });
+  // A path with a slash at its start belongs to Flink's API.
+  const answer = await fetch(path.startsWith('/') ? `.${path}` : `./tidegate/v1/${path}`, { headers, ...options });
   if (!answer.ok) throw new Refused(answer.status, await answer.text());
   return answer;
 }
@@ -36,6 +48,13 @@ export async function send(path, content) {
   const answer = await ask(path, { method: 'POST', headers, body: JSON.stringify(content) });
   const text = await answer.text();
   return text && JSON.parse(text);
+}
+
+/** Stores a program in the cluster, and returns its id. */
+export async function upload(file) {
+  const body = new FormData();
+  body.append('jarfile', file);
+  return (await get('/jars/upload', { method: 'POST', body })).filename;
 }
 
 /** Calls `receive` with each event until the stream ends or `signal` aborts it. */

@@ -20,9 +20,9 @@ export function percent(share) {
   return `${Math.round(100 * (share ?? 0))} %`;
 }
 
-/** Returns the name of a back pressure between 0 and 1, as the metrics and alerts name it. */
+/** Returns the name of a back pressure between 0 and 1. A job can fall behind without any, so none is called healthy. */
 export function pressureLevel(pressure) {
-  if (pressure < 0.3) return 'healthy';
+  if (pressure < 0.3) return 'low';
   if (pressure < 0.6) return 'moderate';
   return pressure < 0.8 ? 'high' : 'critical';
 }

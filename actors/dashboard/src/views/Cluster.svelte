@@ -13,10 +13,11 @@
   import MachineLog from './MachineLog.svelte';
   import Regions from './Regions.svelte';
   import Scaling from './Scaling.svelte';
+  import Submit from './Submit.svelte';
   import Tabs from './Tabs.svelte';
   import TaskManagers from './TaskManagers.svelte';
 
-  const names = $derived({ '': 'Jobs', machines: 'Machines', group: 'Raft group', ...(cluster.scaling && { scaling: 'Scaling' }), ...(cluster.regions && { regions: 'Regions' }) });
+  const names = $derived({ '': 'Jobs', machines: 'Machines', group: 'Raft group', ...(cluster.scaling && { scaling: 'Scaling' }), ...(cluster.regions && { regions: 'Regions' }), submit: 'Submit' });
   const view = $derived(['log', ...Object.keys(names)].includes(route.view) ? route.view : '');
   const count = (number, one, several) => `${number} ${number === 1 ? one : several}`;
 
@@ -69,6 +70,8 @@
     <Scaling status={cluster.scaling} />
   {:else if view === 'regions'}
     <Regions status={cluster.regions} />
+  {:else if view === 'submit'}
+    <Submit />
   {:else if view === ''}
     <Jobs />
   {/if}

@@ -19,5 +19,5 @@
     {edge.kind}: {short(figures.records)} records, {short(figures.rate)}/s. {short(figures.buffered)} wait, and credit for
     {short(figures.credits)} is left.
   </p>
-  <Records edge={id} allowed={live.job.show_records && !live.file} />
+  <Records edge={id} />
 </section>

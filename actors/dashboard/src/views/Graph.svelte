@@ -115,13 +115,14 @@
       {#each layout.nodes as place, id (id)}
         {@const seen = figures.vertices[id]}
         {@const busy = Math.min(1, seen.busy ?? 0)}
+        {@const own = busy * (seen.own_share ?? 1)}
         {@const blocked = Math.max(0, Math.min(1 - busy, seen.blocked ?? 0))}
         <a
           href={to('graph', { vertex: id })}
           class="vertex"
           class:culprit={culprit === id}
           aria-current={vertex === id ? 'true' : undefined}
-          aria-label="{names[id]}, busy {percent(busy)}, waits {percent(blocked)}{culprit === id ? ', holds the job back' : ''}"
+          aria-label="{names[id]}, busy {percent(own)}, waits {percent(blocked)}{culprit === id ? ', holds the job back' : ''}"
           transform="translate({place.x - width / 2} {place.y - place.height / 2})"
         >
           <title>{names[id]}</title>
@@ -134,9 +135,10 @@
           {/each}
           <g transform="translate(12 {place.height - 32})">
             <rect width={width - 24} height="7" rx="3" class="track" />
-            <rect width={(width - 24) * busy} height="7" rx="3" class="busy" />
+            <rect width={(width - 24) * busy} height="7" rx="3" class="busy others" />
+            <rect width={(width - 24) * own} height="7" rx="3" class="busy" />
             <rect x={(width - 24) * busy} width={(width - 24) * blocked} height="7" rx="3" fill="url(#waits)" />
-            <text y="23">{blocked > 0.05 ? `waits ${percent(blocked)}` : `busy ${percent(busy)}`}</text>
+            <text y="23">{blocked > 0.05 ? `waits ${percent(blocked)}` : `busy ${percent(own)}`}</text>
             <text x={width - 22} y="23" class="count">{short(seen.in_rate)}/s</text>
           </g>
         </a>
@@ -144,7 +146,8 @@
     </svg>
   </div>
   <p class="legend soft">
-    <i class="busy"></i>busy <i class="blocked"></i>waits for room. A dashed edge has no credit. {#if sharesActors}Vertices that share actors show the same work.{/if}
+    <i class="busy"></i>busy {#if sharesActors}<i class="busy others"></i>its actor works on other vertices{/if}
+    <i class="blocked"></i>waits for room. A dashed edge has no credit.
     Choose a box or an edge for more.
   </p>
 </section>
@@ -211,6 +214,9 @@
   }
   rect.busy {
     fill: var(--busy);
+  }
+  .others {
+    opacity: 0.25;
   }
   .hatch {
     fill: var(--blocked);

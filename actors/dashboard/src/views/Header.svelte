@@ -20,6 +20,7 @@
   });
   const read = $derived(sources.reduce((sum, id) => sum + (now?.vertices[id]?.in_rate ?? 0), 0));
   const pressure = $derived(Math.max(0, ...[...(now?.vertices ?? []), ...(now?.stages ?? [])].map((one) => one.pressure)));
+  const sum = (field) => (now?.vertices ?? []).reduce((total, vertex) => total + (vertex[field] ?? 0), 0);
   const isJob = $derived(route.job !== 'jobs' && (live.job || live.info));
 </script>
 
@@ -36,6 +37,8 @@
     {#if now}
       <dl>
         <div><dt>reads</dt><dd>{short(read)}/s</dd></div>
+        {#if sum('pending')}<div><dt>backlog</dt><dd>{short(sum('pending'))}</dd></div>{/if}
+        {#if sum('dead_letters')}<div><dt>rejected</dt><dd>{short(sum('dead_letters'))}</dd></div>{/if}
         <div><dt>processor</dt><dd>{(now.cpu ?? 0).toFixed(1)} of {live.job.cores}</dd></div>
         <div><dt>pressure</dt><dd>{pressureLevel(pressure)}</dd></div>
         <div><dt>runs</dt><dd>{duration(Math.max(now.uptime_ms, now.at - (summary?.started ?? now.at)))}</dd></div>

@@ -13,20 +13,25 @@
   import Graph from './Graph.svelte';
   import JobLogs from './JobLogs.svelte';
   import JobScaling from './JobScaling.svelte';
+  import Letters from './Letters.svelte';
+  import Metrics from './Metrics.svelte';
   import Restarts from './Restarts.svelte';
+  import Script from './Script.svelte';
   import Settings from './Settings.svelte';
   import State from './State.svelte';
   import Tabs from './Tabs.svelte';
   import Times from './Times.svelte';
 
-  const VIEWS = { graph: Graph, actors: Actors, checkpoints: Checkpoints, time: Times, events: Events, state: State, scaling: JobScaling, logs: JobLogs, settings: Settings };
+  const VIEWS = { graph: Graph, actors: Actors, checkpoints: Checkpoints, time: Times, events: Events, state: State, letters: Letters, metrics: Metrics, script: Script, scaling: JobScaling, logs: JobLogs, settings: Settings };
   const OF_FIGURES = { graph: 'Graph', actors: 'Actors', checkpoints: 'Checkpoints', time: 'Event time', events: 'Events' };
   const OF_CLUSTER = { logs: 'Logs', settings: 'Settings' };
 
   const now = $derived(shown());
   const summary = $derived(live.info?.summary);
-  const hasState = $derived(now && !live.file && summary?.ended == null);
-  const names = $derived({ ...(now && OF_FIGURES), ...(hasState && { state: 'State' }), ...(live.info?.scaling && { scaling: 'Scaling' }), ...(live.info && OF_CLUSTER) });
+  const isRunning = $derived(now && !live.file && summary?.ended == null);
+  // A program of an earlier version has no field `has_script`, and none of these views.
+  const ofProgram = $derived(live.job?.has_script != null && { letters: 'Dead letters', metrics: 'Metrics', ...(live.job.has_script && { script: 'Script' }) });
+  const names = $derived({ ...(now && OF_FIGURES), ...(isRunning && { state: 'State', ...ofProgram }), ...(live.info?.scaling && { scaling: 'Scaling' }), ...(live.info && OF_CLUSTER) });
   const view = $derived(names[route.view] ? route.view : Object.keys(names).find((name) => name !== 'scaling'));
   const View = $derived(VIEWS[view]);
   const restarts = $derived(live.info?.restarts ?? []);

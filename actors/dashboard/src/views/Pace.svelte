@@ -15,10 +15,11 @@
     const known = new WeakMap();
 
     const sumUp = ({ at, cpu, memory, vertices }) => {
-      const point = { at, cpu, memory, read: 0, written: 0, backlog: null, watermark: null };
-      vertices.forEach(({ in_rate, out_rate, pending, watermark }, id) => {
+      const point = { at, cpu, memory, read: 0, written: 0, rejected: 0, backlog: null, watermark: null };
+      vertices.forEach(({ in_rate, out_rate, rejected_rate, pending, watermark }, id) => {
         if (!consumers.has(id)) point.read += in_rate;
         if (!producers.has(id)) point.written += out_rate;
+        point.rejected += rejected_rate ?? 0;
         if (pending != null) point.backlog += pending;
         if (watermark != null && watermark > -END) point.watermark = Math.min(watermark, point.watermark ?? END);
       });
@@ -63,6 +64,7 @@
       series={[
         { name: 'read', color: 'busy', values: values('read') },
         { name: 'written', color: 'tide', dash: [5, 3], values: values('written') },
+        ...(points.some((point) => point.rejected) ? [{ name: 'rejected', color: 'bad', dash: [2, 3], values: values('rejected') }] : []),
       ]}
     />
     <Chart title="Processor" {...shared} unit={0.01} format={(value) => value.toFixed(2)} series={[{ name: 'busy cores', color: 'busy', values: values('cpu') }]} />

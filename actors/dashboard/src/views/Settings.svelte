@@ -5,10 +5,14 @@
   const info = $derived(live.info);
   const configuration = $derived(Object.entries(info.configuration ?? {}));
 
+  // It would be hard to read within a shell's quotes. After its end, a job has its script only here.
+  const script = $derived(info.arguments?.find((argument) => /\binsert\s+into\b/i.test(argument)));
+
   /** Puts an option and its value into one line. */
   const lines = $derived.by(() => {
     const found = [];
     for (const argument of info.arguments ?? []) {
+      if (argument === script) continue;
       const isValue = !argument.startsWith('-') && /^-[^=]*$/.test(found.at(-1) ?? '');
       const word = /^[\w@%+=:,./*-]+$/.test(argument) ? argument : `'${argument.replaceAll("'", `'\\''`)}'`;
       if (isValue) found.push(`${found.pop()} ${word}`);
@@ -35,6 +39,10 @@
   <section class="panel">
     <h2>Program</h2>
     <dl>
+      {#if script}
+        <dt>Script</dt>
+        <dd><pre>{script.trim()}</pre></dd>
+      {/if}
       <dt>Arguments</dt>
       <dd>{#if lines}<pre>{lines}</pre>{:else}None{/if}</dd>
       <dt>Environment variables</dt>

@@ -1,14 +1,14 @@
 <script>
   // The state of the running job: choose one, and type a key. The address has both, so that a lookup can be sent as a link.
   import { getText } from '../lib/api.js';
-  import { about, live } from '../lib/live.svelte.js';
+  import { job } from '../lib/asked.svelte.js';
+  import { about } from '../lib/live.svelte.js';
   import { route, select } from '../lib/route.svelte.js';
 
-  /** @typedef {{ operator: string, state: string, key: string | null, value: string }} State */
+  /** @typedef {{ operator: string, state: string, key: string | null, value: string, operator_name?: string, columns?: string[], key_columns?: string[] }} State */
   /** @typedef {{ key: unknown, value: unknown, start?: string, end?: string }} Entry */
-  /** @typedef {{ entries: Entry[], more: boolean, checkpoint: number | null }} Found */
+  /** @typedef {{ entries: Entry[], table?: string[][], more: boolean, checkpoint: number | null }} Found */
 
-  const job = () => /** @type {{ id: string, show_records: boolean } | null} */ (live.job);
   /** @param {State} known */
   const path = ({ operator, state }) => `${operator}/${state}`;
   const allowed = $derived(job()?.show_records);
@@ -19,7 +19,11 @@
   let key = $state(route.query.key ?? '');
   let requests = 0;
 
-  const chosen = $derived(states?.find((known) => path(known) === route.query.state) ?? states?.[0]);
+  // Beside its table, a step of SQL keeps only notes for itself. Tables come first.
+  const tables = $derived(states?.filter((known) => known.columns) ?? []);
+  const listed = $derived([...tables, ...(states ?? []).filter((known) => tables.every((table) => table.operator !== known.operator))]);
+  const chosen = $derived(states?.find((known) => path(known) === route.query.state) ?? listed.at(0));
+  const keyHint = $derived(chosen?.columns ? chosen.key_columns?.join(', ') : chosen?.key);
   const hasWindows = $derived(found?.entries.some((entry) => 'start' in entry));
 
   /**
@@ -40,7 +44,7 @@
       if (!chosen) return;
 
       const names = [chosen.operator, chosen.state].map(encodeURIComponent).join('/');
-      const query = new URLSearchParams(key && chosen.key ? { key } : {});
+      const query = new URLSearchParams(key && keyHint ? { key } : {});
       const text = await getText(`jobs/${job()?.id}/state/${names}?${query}`);
       if (request !== requests) return;
 
@@ -61,6 +65,7 @@
 
   /** @param {{ currentTarget: HTMLSelectElement }} event */
   function choose(event) {
+    found = null;
     select({ state: event.currentTarget.value, key });
     look();
   }
@@ -79,32 +84,43 @@
         <label>
           Operator and state
           <select value={path(chosen)} onchange={choose}>
-            {#each states as known (known)}<option>{path(known)}</option>{/each}
+            {#each listed as known (known)}<option value={path(known)}>{known.columns ? known.operator_name : path(known)}</option>{/each}
           </select>
         </label>
-        <label>Key <input name="key" bind:value={key} placeholder={chosen.key} disabled={!chosen.key} autocomplete="off" /></label>
+        <label>Key <input name="key" bind:value={key} placeholder={keyHint} disabled={!keyHint} autocomplete="off" /></label>
       {/if}
       <button>Look up</button>
     </form>
-    {#if chosen}<p class="soft">Values are <code>{chosen.value}</code>.</p>{/if}
+    {#if chosen && !chosen.columns}<p class="soft">Values are <code>{chosen.value}</code>.</p>{/if}
     {#if problem}<p role="alert">{problem}</p>{/if}
   {/if}
 
   {#if found}
     <div class="scroll">
       <table>
-        <thead><tr><th>key</th>{#if hasWindows}<th>start</th><th>end</th>{/if}<th class="wide">value</th></tr></thead>
-        <tbody>
-          {#each found.entries as entry, index (index)}
-            <tr>
-              <td><code>{JSON.stringify(entry.key)}</code></td>
-              {#if hasWindows}<td>{entry.start}</td><td>{entry.end}</td>{/if}
-              <td class="wide"><code>{JSON.stringify(entry.value)}</code></td>
-            </tr>
-          {:else}
-            <tr><td colspan="2" class="soft">No entry.</td></tr>
-          {/each}
-        </tbody>
+        {#if chosen?.columns}
+          <thead><tr>{#each chosen.columns as column, index (index)}<th>{column}</th>{/each}</tr></thead>
+          <tbody>
+            {#each found.table ?? [] as row, index (index)}
+              <tr>{#each row as cell, index (index)}<td><code>{cell}</code></td>{/each}</tr>
+            {:else}
+              <tr><td colspan={chosen.columns.length} class="soft">No entry.</td></tr>
+            {/each}
+          </tbody>
+        {:else}
+          <thead><tr><th>key</th>{#if hasWindows}<th>start</th><th>end</th>{/if}<th class="wide">value</th></tr></thead>
+          <tbody>
+            {#each found.entries as entry, index (index)}
+              <tr>
+                <td><code>{JSON.stringify(entry.key)}</code></td>
+                {#if hasWindows}<td>{entry.start}</td><td>{entry.end}</td>{/if}
+                <td class="wide"><code>{JSON.stringify(entry.value)}</code></td>
+              </tr>
+            {:else}
+              <tr><td colspan="2" class="soft">No entry.</td></tr>
+            {/each}
+          </tbody>
+        {/if}
       </table>
     </div>
     <p class="soft">

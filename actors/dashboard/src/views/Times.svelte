@@ -15,7 +15,7 @@
   const names = $derived(vertexNames(live.job));
   const sources = $derived(
     now.event_times.map((one) => ({
-      name: `${shortName(names[one.vertex])} / ${one.split ?? one.subtask}`,
+      name: `${live.job.plan.vertices[one.vertex].operators[0].name} / ${one.split ?? one.subtask}`,
       title: names[one.vertex],
       at: one.watermark,
       idle: one.idle,
@@ -123,6 +123,11 @@
   .holds .note {
     color: var(--blocked);
     font-weight: 600;
+  }
+  /* The end of a name tells its partition. */
+  .name {
+    white-space: normal;
+    overflow-wrap: anywhere;
   }
   .at {
     white-space: nowrap;
