@@ -369,6 +369,9 @@ class Changes(WithTables):
             "nanos TIMESTAMP(9)": (44582400000000000, "1971-06-01 00:00:00"),
             "whole TIME(0)": (37_230_000, "10:20:30"),
             "fine TIME(6)": (60_000_000, "00:01:00"),
+            "finest TIME(7)": (60_000_000_000, "00:01:00"),
+            "endless TIMESTAMP(6)": (9223372036825200000, "9999-12-31 23:59:59"),
+            "ever TIMESTAMP(3)": (-9223372036832400000, "0001-01-01 00:00:00"),
             "d DATE": (19889, "2024-06-15"),
             "c TIME": (36_001_000_000, "10:00:01"),
         }
@@ -377,6 +380,11 @@ class Changes(WithTables):
         self.send("s", (1, {"op": "c", "after": {"k": 1, **row}, "source": {}}))
 
         self.assertEqual(answer(table + "SELECT * FROM s"), counted([[1, *(text for _, text in cases.values())]]))
+
+    def test_nested_times_of_debezium_have_their_own_digits(self) -> None:
+        table = self.topic("s", "k BIGINT PRIMARY KEY, r ROW<a ARRAY<TIME(3)>, b TIME(6)>", DEBEZIUM + BOUNDED)
+        self.send("s", (1, {"op": "c", "after": {"k": 1, "r": {"a": [60_000], "b": 60_000_000}}, "source": {}}))
+        self.assertEqual(answer(table + "SELECT r.a[1], r.b FROM s"), counted([["00:01:00", "00:01:00"]]))
 
     def test_a_number_that_fits_two_units_gets_a_warning_unless_the_script_names_one(self) -> None:
         table = self.topic("s", "k BIGINT PRIMARY KEY, t TIMESTAMP(6)", DEBEZIUM + BOUNDED)

@@ -75,13 +75,36 @@ class ExactEdits(WithTables):
         self.upsert("s", (1, 5))
         run_until(self.tables + totals.format("max(n), sum(c)"), ["[0, 1, 3]"], f"--restore={stopped}")
 
+    def test_a_namesake_in_an_order_or_a_condition_is_refused(self) -> None:
+        sizes = "(SELECT c, count(*) AS n FROM (SELECT count(*) AS c FROM s GROUP BY k % 2) g GROUP BY c) h"
+        for query in [
+            f"SELECT 0, c, n FROM {sizes} ORDER BY ? DESC LIMIT 1",
+            f"SELECT 0, c, n FROM {sizes} WHERE ? > 0",
+            f"SELECT 0, c, n FROM {sizes} LEFT JOIN s z ON c = z.k AND ? > z.v",
+            f"SELECT 0, c, n FROM {sizes} WHERE ? > 0 UNION ALL SELECT 1, k, v FROM s",
+        ]:
+            stopped = run_until(f"{self.tables} INSERT INTO o {query.replace('?', 'c')}", ["[0, 2, 1]"])
+            self.assertIn("its source of", self.refusal(f"INSERT INTO o {query.replace('?', 'n')}", stopped))
+
+    def test_a_total_takes_no_further_branch_over_a_table_that_was_read(self) -> None:
+        place = folder()
+        (place / "1").write_text("5\n")
+        self.tables += "CREATE TABLE a (v BIGINT) " + files(place, "csv", ", 'source.monitor-interval' = '50 ms'")
+
+        def total(branches: int) -> str:
+            return f"INSERT INTO o SELECT 0, count(*), sum(v) FROM ({' UNION ALL '.join(['SELECT v FROM a'] * branches)}) r"
+
+        stopped = run_until(self.tables + total(2), ["[0, 2, 10]"])
+        self.assertIn("has a new input, and lacks the rows of 'a'", self.refusal(total(3), stopped))
+        run_until(self.tables + total(1), ["keeps what it has of 'a' and 'a'"], f"--restore={stopped}")
+
     def test_columns_of_unions_with_one_name_are_told_apart(self) -> None:
         unions = ["SELECT v AS x, v AS y FROM s UNION ALL SELECT k, v FROM s", "SELECT v AS x, k AS y FROM s UNION ALL SELECT k, k FROM s"]
         rows = " UNION ALL ".join(f"SELECT * FROM ({union}) u{number}" for number, union in enumerate(unions))
         totals = "INSERT INTO o SELECT 0, {} FROM (" + rows + ") r"
         self.upsert("s", (6, 1))
         stopped = run_until(self.tables + totals.format("sum(x), max(y)"), ["[0, 86, 20]"])
-        self.assertIn("its source of sum(v or k) was the branches", self.refusal(totals.format("sum(y), max(x)"), stopped))
+        self.assertIn("its source of sum(v or k) was each branch", self.refusal(totals.format("sum(y), max(x)"), stopped))
 
     def test_a_union_of_windows_takes_a_further_branch(self) -> None:
         columns = "v BIGINT, t AS TO_TIMESTAMP_LTZ(v, 0), WATERMARK FOR t AS t"

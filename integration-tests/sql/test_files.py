@@ -72,6 +72,14 @@ class Files(unittest.TestCase):
             rows = written(a=f"{first}\nname, first;n\na, b;1\n")
             self.assertEqual(answer(f"SELECT `name, first`, n FROM {rows}"), counted([["a, b", 1]]))
 
+    def test_each_file_has_its_own_header(self) -> None:
+        for first, second in [
+            ("a,b,,\n1,100,,\n", "b,a,,\n200,2,,\n"),
+            ("  \na,b\n1,100\n", "a,b,c,c\n2,200,0,0\n"),
+            ("sep=;\na;b\n1;100\n" + "0;0\n" * 6000, "sep=:\na:b\n2:200\n"),
+        ]:
+            self.assertEqual(answer("SELECT sum(a), sum(b) FROM " + written(a=first, b=second)), counted([[3, 300]]))
+
     def test_a_row_that_looks_like_the_header_is_a_row(self) -> None:
         self.assertEqual(answer("SELECT * FROM " + written(a="a,b,n\nB,A,1\na,a,2\n")), counted([["B", "A", 1], ["a", "a", 2]]))
 

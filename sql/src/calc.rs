@@ -5,8 +5,9 @@ pub mod compile;
 use crate::row::arrays::{from_array, to_array};
 use crate::row::text::{self, Style};
 use crate::row::{Row, Value, ValueResult, decimal};
+use crate::shown::rows::named;
 use arrow::array::{RecordBatch, RecordBatchOptions};
-use arrow::datatypes::{DataType, SchemaRef};
+use arrow::datatypes::{Fields, SchemaRef};
 use arrow::error::ArrowError;
 use datafusion_common::DataFusionError;
 use datafusion_physical_expr::PhysicalExpr;
@@ -20,7 +21,7 @@ pub const BATCH_ROWS: usize = 1024;
 /// All filters and expressions between two steps.
 #[derive(Default)]
 pub struct Program {
-    pub input_types: Vec<DataType>,
+    pub inputs: Fields,
     /// Columns with sums, and their names. A sum has 128 bits until here, where an overflow can be an error of its row.
     pub sums: Vec<(usize, String)>,
     /// Each sees only the rows that have passed those before it, so `n <> 0` guards `1 / n > 2`.
@@ -61,7 +62,21 @@ pub type Numbered = (usize, Row);
 pub struct Failure {
     pub number: usize,
     pub row: String,
+    /// The row with the names of its columns, for the dashboard.
+    pub shown: String,
     pub reason: String,
+}
+
+impl Failure {
+    pub fn new(number: usize, row: &[Value], columns: &Fields, reason: String) -> Self {
+        let types = columns.iter().map(|column| column.data_type());
+        Failure {
+            number,
+            row: text::show_all(row, types, Style::Output),
+            shown: named(columns, row),
+            reason,
+        }
+    }
 }
 
 impl Program {
@@ -71,7 +86,7 @@ impl Program {
     }
 
     fn keeps_columns(&self) -> bool {
-        self.outputs.len() == self.input_types.len()
+        self.outputs.len() == self.inputs.len()
             && self
                 .outputs
                 .iter()
@@ -128,7 +143,7 @@ impl Program {
     fn check_sums(&self, row: &[Value]) -> ValueResult<()> {
         for (column, name) in &self.sums {
             if let Value::Decimal(digits) = &row[*column] {
-                decimal::fit(Some(**digits), &self.input_types[*column])
+                decimal::fit(Some(**digits), self.inputs[*column].data_type())
                     .map_err(|reason| format!("could not compute {name}: {reason}"))?;
             }
         }
@@ -207,11 +222,7 @@ impl Program {
     }
 
     pub fn failure(&self, (number, row): &Numbered, reason: String) -> Failure {
-        Failure {
-            number: *number,
-            row: text::show_all(row, self.input_types.iter(), Style::Output),
-            reason,
-        }
+        Failure::new(*number, row, &self.inputs, reason)
     }
 }
 

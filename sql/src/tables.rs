@@ -50,7 +50,7 @@ pub struct Table {
     pub idle_timeout: Option<Duration>,
     metadata: Vec<MetadataColumn>,
     /// The columns of times whose precision the script names, with that.
-    time_digits: Vec<(String, u64)>,
+    time_digits: types::TimeDigits,
     connector: Connector,
     /// Warnings about inferred types, each with the column that it concerns, or none for the whole file.
     doubts: Vec<(Option<usize>, String)>,
@@ -176,7 +176,7 @@ impl Table {
             match source {
                 ColumnSource::Computed(_) => {}
                 ColumnSource::Stored { data_type, is_nullable, digits } => {
-                    time_digits.extend(digits.map(|digits| (name.clone(), digits)));
+                    time_digits.extend_from_slice(digits);
                     columns.push(
                         types::column(name, data_type.clone())
                             .with_nullable(*is_nullable && !definition.key.contains(name)),

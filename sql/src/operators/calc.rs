@@ -4,7 +4,6 @@ use super::held::{Held, Patience};
 use super::initial_content::BEGUN;
 use super::rejects::Rejects;
 use crate::calc::{BATCH_ROWS, Failure, Numbered, Program};
-use crate::row::text::{self, Style};
 use crate::row::{RowChange, Value};
 use crate::shown::rows::RowView;
 use arrow::datatypes::Fields;
@@ -264,9 +263,8 @@ impl Calc {
 
     #[cold]
     fn reject(&self, change: &mut RowChange, reason: String) -> Result {
-        let types = self.columns.iter().map(|column| column.data_type());
-        let row = text::show_all(&change.after.take().unwrap_or_default(), types, Style::Output);
-        self.rejects.add(Failure { number: 0, row, reason }, change.origin.as_ref())
+        let row = change.after.take().unwrap_or_default();
+        self.rejects.add(Failure::new(0, &row, &self.columns, reason), change.origin.as_ref())
     }
 }
 

@@ -30,7 +30,11 @@ impl Rejects {
         }
     }
 
-    pub fn add(&self, Failure { row, reason, .. }: Failure, origin: Option<&Origin>) -> Result {
+    pub fn add(
+        &self,
+        Failure { row, shown, reason, .. }: Failure,
+        origin: Option<&Origin>,
+    ) -> Result {
         let position = origin.and_then(Origin::describe);
         if self.output.is_none() {
             let error = Error::user(format_args!(
@@ -43,7 +47,7 @@ impl Rejects {
         }
 
         self.stats.dead_letters.fetch_add(1, Relaxed);
-        self.log.add(&reason, Some(row.as_bytes()), || position.clone());
+        self.log.add(&reason, Some(shown.as_bytes()), || position.clone());
         self.buffer.collect(
             Timestamp::MIN,
             RejectedRow { row, reason, position: position.unwrap_or(self.operator.clone()) },

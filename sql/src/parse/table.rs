@@ -3,6 +3,7 @@
 use super::{column_list, expect, name, position, skip_comment, take, types};
 use crate::options::Setting;
 use crate::problem::{PlanResult, refuse};
+use crate::row::types::TimeDigits;
 use arrow::datatypes::DataType;
 use datafusion_sql::sqlparser::ast::Expr;
 use datafusion_sql::sqlparser::parser::Parser;
@@ -21,11 +22,11 @@ pub struct TableDefinition {
 
 /// The origin of a column's values.
 pub enum ColumnSource {
-    /// `digits` is the precision that the script names for a time.
+    /// `digits` has the precisions that the script names for times.
     Stored {
         data_type: DataType,
         is_nullable: bool,
-        digits: Option<u64>,
+        digits: TimeDigits,
     },
     Metadata {
         data_type: DataType,
@@ -118,7 +119,7 @@ fn column_source(parser: &mut Parser<'_>, name: &str) -> PlanResult<ColumnSource
         return Ok(ColumnSource::Computed(Box::new(parser.parse_expr()?)));
     }
 
-    let types::DeclaredType { data_type, digits, .. } = types::parse(parser)?;
+    let (types::DeclaredType { data_type, .. }, digits) = types::of_column(parser, name)?;
     let is_nullable = take(parser, "NULL") || !take(parser, "NOT NULL");
     if !take(parser, "METADATA") {
         return Ok(ColumnSource::Stored { data_type, is_nullable, digits });

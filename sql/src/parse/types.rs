@@ -3,7 +3,7 @@
 use super::dialect::Flink;
 use super::{MAX_DEPTH, position, take, too_deep};
 use crate::problem::{PlanResult, Problem, refuse};
-use crate::row::types::{TIME, array_of, column, timestamp};
+use crate::row::types::{ITEM, TIME, TimeDigits, array_of, column, timestamp};
 use arrow::datatypes::{DataType, Field};
 use datafusion_sql::sqlparser::parser::Parser;
 use datafusion_sql::sqlparser::tokenizer::Token;
@@ -32,8 +32,6 @@ pub struct DeclaredType {
     pub data_type: DataType,
     /// The characters of a text, or the digits of a time's fraction. Only `CAST` applies it.
     pub length: Option<u64>,
-    /// The digits of a time's fraction, if the script names them.
-    pub digits: Option<u64>,
     pub is_padded: bool,
 }
 
@@ -42,7 +40,14 @@ pub fn type_named(name: &str) -> PlanResult<DataType> {
 }
 
 pub fn parse(parser: &mut Parser<'_>) -> PlanResult<DeclaredType> {
-    TypeParser { parser, has_closed_outer: false }.declared(0)
+    Ok(of_column(parser, "")?.0)
+}
+
+/// Also returns the digits that the script names for the times in a column.
+pub fn of_column(parser: &mut Parser<'_>, name: &str) -> PlanResult<(DeclaredType, TimeDigits)> {
+    let path = vec![name.to_owned()];
+    let mut reader = TypeParser { parser, has_closed_outer: false, path, digits: Vec::new() };
+    Ok((reader.declared(0)?, reader.digits))
 }
 
 pub fn no_maps() -> Problem {
@@ -54,6 +59,9 @@ struct TypeParser<'p, 'a> {
     parser: &'p mut Parser<'a>,
     /// `>>` is one token, and ends two types.
     has_closed_outer: bool,
+    /// The names from the column down to the present part.
+    path: Vec<String>,
+    digits: TimeDigits,
 }
 
 impl TypeParser<'_, '_> {
@@ -65,7 +73,6 @@ impl TypeParser<'_, '_> {
             "ARRAY" | "ROW" => self.nested(&name, depth).map(|data_type| DeclaredType {
                 data_type,
                 length: None,
-                digits: None,
                 is_padded: false,
             }),
             _ => self.simple(&name),
@@ -101,13 +108,16 @@ impl TypeParser<'_, '_> {
             _ => return Err(Problem::unknown("type", name, NAMES)),
         };
 
+        if let Some(digits) = numbers.first().filter(|_| data_type.is_temporal()) {
+            self.digits.push((self.path.clone(), *digits));
+        }
+
         let default_length = match name {
             "CHAR" => Some(1),
             "TIME" => Some(0),
             _ => None,
         };
         Ok(DeclaredType {
-            digits: numbers.first().copied().filter(|_| data_type.is_temporal()),
             data_type,
             length: numbers.first().copied().or(default_length),
             is_padded: name == "CHAR",
@@ -121,7 +131,7 @@ impl TypeParser<'_, '_> {
         }
 
         let data_type = if name == "ARRAY" {
-            array_of(self.part(depth)?)
+            array_of(self.part(ITEM, depth)?)
         } else {
             DataType::Struct(self.fields(depth)?.into())
         };
@@ -142,15 +152,18 @@ impl TypeParser<'_, '_> {
         let mut fields = Vec::new();
         loop {
             let name = self.parser.parse_identifier()?;
-            fields.push(column(&name.value, self.part(depth)?));
+            fields.push(column(&name.value, self.part(&name.value, depth)?));
             if self.has_closed_outer || !self.parser.consume_token(&Token::Comma) {
                 return Ok(fields);
             }
         }
     }
 
-    fn part(&mut self, depth: usize) -> PlanResult<DataType> {
+    fn part(&mut self, name: &str, depth: usize) -> PlanResult<DataType> {
+        self.path.push(name.to_owned());
         let part = self.declared(depth + 1)?;
+        self.path.pop();
+
         if !self.has_closed_outer {
             take(self.parser, "NOT NULL");
         }

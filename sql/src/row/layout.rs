@@ -1,5 +1,6 @@
 //! The columns of a table as a format sees them. To the connectors, a [`TableRow`] is a struct like any other.
 
+use super::types::TimeDigits;
 use super::{Row, Value};
 use arrow::datatypes::{DataType, FieldRef, TimeUnit};
 use std::sync::Once;
@@ -46,9 +47,20 @@ pub struct Rules {
     /// Their unit in columns with microseconds, if the script names it.
     pub debezium_unit: Option<TimeUnit>,
     /// The columns of times whose precision the script names, with that.
-    pub time_digits: Vec<(String, u64)>,
+    pub time_digits: TimeDigits,
     /// The columns of the primary key, if the table is read as changes.
     pub key: Vec<String>,
+}
+
+impl Rules {
+    /// Returns the rules for the parts of a column.
+    fn within(&self, column: &str) -> Rules {
+        let below = self.time_digits.iter().filter(|(path, _)| path.len() > 1 && path[0] == column);
+        Rules {
+            time_digits: below.map(|(path, digits)| (path[1..].to_vec(), *digits)).collect(),
+            ..self.clone()
+        }
+    }
 }
 
 /// The names, types and places of the columns in a record.
@@ -84,7 +96,6 @@ impl Layout {
         rules: &Rules,
     ) -> &'static Layout {
         let names = fields.iter().map(|(field, _)| &*field.name().clone().leak());
-        let of_parts = &Rules { time_digits: Vec::new(), ..rules.clone() };
         let columns = fields.iter().map(|(field, index)| Column {
             name: field.name().clone(),
             index: *index,
@@ -92,12 +103,16 @@ impl Layout {
             digits: rules
                 .time_digits
                 .iter()
-                .find(|(name, _)| name == field.name())
+                .find(|(path, _)| *path == [field.name().as_str()])
                 .map(|(_, digits)| *digits),
             warning: Once::new(),
             parts: match field.data_type() {
-                DataType::Struct(fields) => Some(Layout::whole(fields, of_parts)),
-                DataType::List(item) => Some(Layout::whole(std::slice::from_ref(item), of_parts)),
+                DataType::Struct(fields) => {
+                    Some(Layout::whole(fields, &rules.within(field.name())))
+                }
+                DataType::List(item) => {
+                    Some(Layout::whole(std::slice::from_ref(item), &rules.within(field.name())))
+                }
                 _ => None,
             },
         });

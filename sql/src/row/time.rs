@@ -12,7 +12,7 @@ pub const DAY_MICROS: i64 = 86_400 * SECOND_MICROS;
 
 const EPOCH: DateTime = civil::datetime(1970, 1, 1, 0, 0, 0, 0);
 /// The years 0 to 9999.
-const RANGE: std::ops::Range<i64> =
+pub const RANGE: std::ops::Range<i64> =
     -62_167_219_200 * SECOND_MICROS..253_402_300_800 * SECOND_MICROS;
 
 pub fn checked(micros: i64) -> ValueResult<i64> {

@@ -10,12 +10,18 @@ pub const TIMESTAMP: DataType = Timestamp(TimeUnit::Millisecond, None);
 pub const FINE_TIMESTAMP: DataType = Timestamp(TimeUnit::Microsecond, None);
 pub const TIME: DataType = Time32(TimeUnit::Millisecond);
 
+/// The name of the item of an `ARRAY`.
+pub const ITEM: &str = "element";
+
+/// The digits of the fractions of times, each with the names of its column and of the fields around it.
+pub type TimeDigits = Vec<(Vec<String>, u64)>;
+
 pub fn column(name: &str, data_type: DataType) -> Field {
     Field::new(name, data_type, true)
 }
 
 pub fn array_of(item: DataType) -> DataType {
-    List(column("element", item).into())
+    List(column(ITEM, item).into())
 }
 
 /// Returns the type of `TIMESTAMP(digits)`.

@@ -53,7 +53,7 @@ fn change_in(record: &dyn Any) -> Option<&RowChange> {
     }
 }
 
-fn named(columns: &[FieldRef], values: &[Value]) -> String {
+pub fn named(columns: &[FieldRef], values: &[Value]) -> String {
     let cells = columns.iter().zip(values);
     each_once(cells.map(|(column, value)| format!("{}: {}", column.name(), literal(value, column))))
 }

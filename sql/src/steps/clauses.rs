@@ -27,15 +27,18 @@ impl Planner<'_> {
     ) -> Option<String> {
         let word = if matches!(step, Step::Aggregate(_)) { "HAVING" } else { "WHERE" };
         let conditions: Vec<_> = filters.iter().map(|filter| self.name_of(filter)).collect();
-        if !conditions.is_empty() {
-            return Some(format!("{word} {}", conditions.join(" AND ")));
-        }
+        let condition = format!("{word} {}", conditions.join(" AND "));
 
         let is_computed = |output: &&Expr| {
             !matches!(self.before_rounding(output), Expr::Column(_) | Expr::Literal(..))
         };
         let computed: Vec<_> = outputs.iter().filter(is_computed).cloned().collect();
-        (!computed.is_empty()).then(|| format!("SELECT {}", self.names_of(&computed)))
+        match (&computed[..], filters) {
+            ([], []) => None,
+            ([], _) => Some(condition),
+            (_, []) => Some(format!("SELECT {}", self.names_of(&computed))),
+            _ => Some(format!("SELECT .. {condition}")),
+        }
     }
 
     fn top_clause(&self, selection: &Selection) -> String {

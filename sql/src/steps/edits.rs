@@ -22,6 +22,7 @@ use tidegate_engine::checkpoint::{Effect, SavedParameters};
 
 /// The start of the name of a parameter that each aggregate has.
 const AGGREGATE: &str = "type in ";
+const TABLE: &str = "table";
 const RESULT: &str = "result";
 const NEW_JOB: &str = "start a new job with a new target";
 
@@ -63,8 +64,10 @@ impl Planner<'_> {
         // A new reader would get updates of rows that it has never seen.
         let is_new_order = reader.is_new_order;
         let accepts = move |saved: &str| is_new_order && saved.starts_with(THE_RESULT);
-        let parameters =
-            parameters.changeable("reader", &reader.description, accepts).labelled("next step");
+        let parameters = parameters
+            .changeable("reader", &reader.description, accepts)
+            .labelled("next step")
+            .and(self.origins("later condition or key ", &reader.compared));
         let Some(result) = reader.result.clone() else { return parameters };
 
         // The old version of a row would be judged by the new text.
@@ -85,20 +88,26 @@ impl Planner<'_> {
         }))
     }
 
-    /// Notices a new step whose source continues from a saved position.
+    /// Notices a step that is new, or reads a table once more, while that source continues from a saved position.
     fn late_start(&self, demand: &Demand, sources: &[String], memory: Memory) -> StateParameters {
         let uid = format!("{}{}", self.prefix, demand.uid);
-        let source_of =
-            |name: &String| (name.clone(), format!("{}{}", self.prefix, source_uid(name)));
-        let sources: Vec<_> = sources.iter().map(source_of).collect();
+        let prefix = self.prefix.to_owned();
+        let sources = sources.to_vec();
 
         StateParameters::default().reviewed(move |restored| {
-            let begun = sources.iter().find(|(_, source)| restored.has_state_of(source));
-            let (None, Some((table, _))) = (restored.parameters_of(&uid), begun) else {
+            let saved = restored.parameters_of(&uid);
+            let is_added = |table: &&String| {
+                let readings = sources.iter().filter(|source| source == table).count();
+                let had_fewer = |tables: &String| tables.matches(&format!("'{table}'")).count() < readings;
+                saved.is_none_or(|saved| saved.get(TABLE).is_some_and(had_fewer))
+            };
+            let has_begun = |table: &&String| restored.has_state_of(&format!("{prefix}{}", source_uid(table)));
+            let Some(table) = sources.iter().filter(is_added).find(has_begun) else {
                 return Vec::new();
             };
 
-            let what = format!("is new, and lacks the rows of '{table}' that the job has read already");
+            let change = if saved.is_some() { "has a new input" } else { "is new" };
+            let what = format!("{change}, and lacks the rows of '{table}' that the job has read already");
             match memory {
                 Memory::Nothing => Vec::new(),
                 Memory::Recent => vec![Effect::Notice(what)],
@@ -148,10 +157,19 @@ impl Planner<'_> {
         let may_move = side.is_empty() && !is_namesake;
         parameters = parameters
             .changeable(&format!("{side}WHERE"), &condition, move |_| may_change)
-            .changeable(&format!("{side}table"), &input.traits.tables, move |_| may_move);
+            .changeable(&format!("{side}{TABLE}"), &input.traits.tables, move |_| may_move);
 
         let description = format!("'{}' by {key} where {condition}", demand.uid);
         wanted.reader = Reader::storing(description, demand.counting());
+
+        let tables = input.traits.tables.clone();
+        parameters = parameters.and(self.review(demand, move |saved| {
+            let changed = saved.get(TABLE).filter(|saved| **saved != tables);
+            let notice = changed.map(|saved| {
+                format!("keeps what it has of {saved}, and reads {tables} from now on")
+            });
+            notice.map(Effect::Notice).into_iter().collect()
+        }));
 
         let name = format!("{side}WHERE");
         Ok(parameters.and(self.review(demand, move |saved| {

@@ -167,7 +167,10 @@ impl Planner<'_> {
         let columns = layout.iter().map(|id| &self.columns[*id]);
 
         let mut program = Program {
-            input_types: columns.clone().map(|column| column.data_type.clone()).collect(),
+            inputs: columns
+                .clone()
+                .map(|column| types::column(&column.name, column.data_type.clone()))
+                .collect(),
             sums: columns
                 .enumerate()
                 .filter(|(_, column)| column.is_sum)

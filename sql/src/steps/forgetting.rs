@@ -75,7 +75,7 @@ impl Planner<'_> {
         let is_needed = kept != [true; 2] && self.outlasts(Lasting::AsResults, demand.counting());
         if is_needed {
             let warning = "with 'table.exec.state.ttl', the changes of a row in an outer join no longer reach its pairs with \
-                           forgotten partners, nor the totals over them";
+                           forgotten partners, nor the totals over them; if its key changes, it counts again beside those";
             position_or_push(&mut self.warnings, warning.to_owned());
         }
         is_needed

@@ -330,6 +330,7 @@ impl Planner<'_> {
         let (sources, memory) = step.memory();
         let parameters = of_kind(&step.kind(), step.timing)
             .and(self.step_parameters(demand, &sources, memory))
+            .and(self.origins("ON ", own_conditions))
             .fixed("ON", format_args!("({})", self.names_of(own_conditions)));
 
         let has_outer_changes =

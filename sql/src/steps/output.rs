@@ -294,6 +294,7 @@ impl Planner<'_> {
         let traits = relation.traits.clone();
         let holds_deletions = traits.changes && traits.has_halves && !keys.is_empty();
         reader.result = Some(self.describe_result(&keys, &relation.filters));
+        reader.compared = [&keys[..], &relation.filters].concat();
 
         let wanted = Wanted { keys, values: relation.outputs.clone(), reader, ..Wanted::default() };
         let mut flow = self.flow(relation, wanted)?;

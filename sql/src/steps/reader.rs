@@ -1,6 +1,8 @@
 //! The one that gets the rows of a step: a later step, a table or a program. What it does with changes decides what the step
 //! must remember.
 
+use datafusion_expr::Expr;
+
 /// The use that a reader makes of changing rows.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Use {
@@ -32,6 +34,8 @@ pub struct Reader {
     pub counting: Counting,
     /// Describes the key and the condition with which the rows reach the result, if no step stores them before that.
     pub result: Option<String>,
+    /// The conditions and keys on the way to it that no step stores. Their names alone don't identify them.
+    pub compared: Vec<Expr>,
     /// It only orders the changes of a result that version 0.1.1 wrote without it.
     pub is_new_order: bool,
 }
@@ -46,6 +50,7 @@ impl Default for Reader {
             usage: Use::Shows,
             counting: Counting::No,
             result: None,
+            compared: Vec::new(),
             is_new_order: false,
         }
     }

@@ -244,6 +244,7 @@ impl Planner<'_> {
             stored = StateParameters::default();
         }
         let compared = self.compared_in(&input, &wanted);
+        let sorted: Vec<_> = order.iter().map(|part| reference(layout[part.column])).collect();
         let parameters = of_kind("top N", timing)
             .and(self.step_parameters(
                 demand,
@@ -253,6 +254,7 @@ impl Planner<'_> {
             .and(self.input_parameters(demand, "", &input, &mut wanted)?)
             .and(self.precision_parameters(demand, "", &compared, &mut wanted)?)
             .and(stored)
+            .and(self.origins("order ", &sorted))
             .fixed("order", format_args!("({described})"))
             .fixed("limit", selection.limit.map_or("none".to_owned(), |limit| limit.to_string()));
 

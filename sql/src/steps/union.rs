@@ -62,6 +62,10 @@ impl Planner<'_> {
 
             let id = self.add_column(names.join(" or "), data_type, role);
             self.columns[id].origin = origins.concat();
+            // Otherwise `v or w` in each branch would look like `v` in one and `w` in another.
+            if matches!(&names[..], [name] if name.contains(" or ")) {
+                self.columns[id].origin.push("each branch".to_owned());
+            }
             ids.push(id);
         }
         self.find_copies(&ids, &definitions);
@@ -73,8 +77,8 @@ impl Planner<'_> {
         Ok(Relation::new(self.uid("union"), Step::Union(branches, ids.clone()), &ids, traits))
     }
 
-    /// Adds the name in each branch to the origins of different columns that look alike. In a union of unions, `v or w` may be
-    /// that in both branches, or `v` in one and `w` in the other.
+    /// Adds the name in each branch to the origins of different columns that look alike. In a union of unions, `v or w or x` may
+    /// be divided among the branches in two ways.
     fn tell_namesakes_apart(&mut self, ids: &[Id], definitions: &[Vec<Expr>]) {
         let looks: Vec<_> = ids
             .iter()
@@ -109,6 +113,7 @@ impl Planner<'_> {
 
             let mut reader = demand.reader.clone().unwrap_or_default();
             reader.description += &format!(" after ({})", self.names_of(&branch.filters));
+            reader.compared.extend_from_slice(&branch.filters);
             flows.push(self.flow(branch, Wanted { values, reader, ..Wanted::default() })?);
         }
         Ok((Node::Union(flows), among(ids, &demand.needed)))

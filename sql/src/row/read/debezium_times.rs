@@ -11,8 +11,19 @@ const MOST_USUAL_MILLIS: u64 = 10_000_000_000_000;
 /// The nanoseconds of those four months.
 const LEAST_USUAL_NANOS: u64 = 1000 * MOST_USUAL_MILLIS;
 
+/// The numbers for PostgreSQL's `infinity` and `-infinity`, in any unit.
+const INFINITY: i64 = 9_223_372_036_825_200_000;
+const MINUS_INFINITY: i64 = -9_223_372_036_832_400_000;
+
 /// Converts a timestamp. `named_unit` is the one that the script names for columns with more than three digits.
 pub(super) fn timestamp(number: i64, column: &Column, named_unit: Option<TimeUnit>) -> i64 {
+    match number {
+        INFINITY => return time::RANGE.end - SECOND_MICROS,
+        // The year 1, because databases know no year 0.
+        MINUS_INFINITY => return time::RANGE.start + 366 * DAY_MICROS,
+        _ => {}
+    }
+
     let as_millis = number.saturating_mul(1000);
     let is_fine = column.data_type == FINE_TIMESTAMP;
     let may_be_finer = is_fine || named_unit > Some(TimeUnit::Millisecond);
@@ -28,7 +39,12 @@ pub(super) fn timestamp(number: i64, column: &Column, named_unit: Option<TimeUni
             TimeUnit::Millisecond
         }
         _ if has_nanos => TimeUnit::Nanosecond,
-        _ => TimeUnit::Microsecond,
+        _ => {
+            if column.digits > Some(6) {
+                warn_of_guess(number, column, "microseconds");
+            }
+            TimeUnit::Microsecond
+        }
     };
     match unit {
         TimeUnit::Nanosecond => number.div_euclid(1000),
@@ -47,15 +63,18 @@ fn guess_millis(number: i64, column: &Column) -> bool {
     }
 
     let is_millis = if is_usual { !is_near_epoch(number) } else { is_placeholder(number) };
+    warn_of_guess(number, column, if is_millis { "milliseconds" } else { "microseconds" });
+    is_millis
+}
+
+fn warn_of_guess(number: i64, column: &Column, unit: &str) {
     column.warning.call_once(|| {
-        let unit = if is_millis { "milliseconds" } else { "microseconds" };
         tracing::warn!(
             "the time {number} in '{}' fits two units, and is taken for {unit}; each such number is guessed on its own, so declare \
              the digits that the database has, and set 'debezium-json.timestamp-unit'",
             text::printable(&column.name)
         );
     });
-    is_millis
 }
 
 /// Returns `true` for microseconds within a day of 1970-01-01, which databases use for "no time". As milliseconds, they would
@@ -73,9 +92,12 @@ fn is_placeholder(millis: i64) -> bool {
     })
 }
 
-/// Converts a time of day, which has milliseconds for up to three digits.
+/// Converts a time of day, which has milliseconds for up to three digits, and nanoseconds for more than six.
 pub(super) fn time_of_day(number: i64, column: &Column) -> Option<i64> {
-    let is_millis = column.digits.is_some_and(|digits| digits <= 3) && number < DAY_MILLIS;
-    let micros = if is_millis { number.saturating_mul(1000) } else { number };
+    let micros = match column.digits {
+        Some(..=3) if number < DAY_MILLIS => number.saturating_mul(1000),
+        Some(7..) => number.div_euclid(1000),
+        _ => number,
+    };
     (0..DAY_MICROS).contains(&micros).then_some(micros)
 }

@@ -8,6 +8,7 @@ use crate::tables::Table;
 use crate::tables::format::Format;
 use arrow::datatypes::DataType;
 use csv::StringRecord;
+use std::path::Path;
 use tidegate::prelude::*;
 use tidegate_connectors::files::{self, format::Bad};
 
@@ -72,8 +73,12 @@ fn first_lines(path: &str, count: usize) -> PlanResult<Vec<Vec<String>>> {
     Ok(files.map(|lines| lines.iter().map(unmarked).collect()).collect())
 }
 
-fn is_above_header(line: &str) -> bool {
-    line.is_empty() || declared_delimiter(line).is_some()
+/// Returns the number of lines before the header, by the rule of the source.
+fn above_header(lines: &[String]) -> usize {
+    let is_above = |(number, line): &(usize, &String)| {
+        line.trim_ascii().is_empty() || *number == 0 && declared_delimiter(line).is_some()
+    };
+    lines.iter().enumerate().take_while(is_above).count()
 }
 
 /// Returns the delimiter in a line such as `sep=;`, which Excel puts first.
@@ -86,9 +91,8 @@ fn declared_delimiter(line: &str) -> Option<u8> {
 /// Returns the delimiter and the records, from the header on.
 fn split(lines: &[String], delimiter: Option<u8>) -> (u8, Vec<StringRecord>) {
     let declared = lines.first().and_then(|line| declared_delimiter(line));
-    let lines: Vec<&str> =
-        lines.iter().map(String::as_str).skip_while(|line| is_above_header(line)).collect();
-    let unquoted: String = lines.first().unwrap_or(&"").split('"').step_by(2).collect();
+    let lines = &lines[above_header(lines)..];
+    let unquoted: String = lines.first().map_or("", String::as_str).split('"').step_by(2).collect();
     let most_used = DELIMITERS
         .iter()
         .copied()
@@ -113,15 +117,17 @@ pub(super) fn infer(path: &str, format: &mut Format) -> PlanResult<Inferred> {
     let header = &records[0];
 
     // Otherwise the source finds the delimiter of each file, and takes a comma in case of doubt.
-    if *delimiter != b',' && files.iter().all(|(other, _)| other == delimiter) {
+    let is_declared = declared_delimiter(&lines[0][0]).is_some();
+    if *delimiter != b',' && !is_declared && files.iter().all(|(other, _)| other == delimiter) {
         format.delimiter = Some(*delimiter);
     }
-    // Columns without a name can only be told apart by their position.
-    if header.iter().filter(|name| name.trim().is_empty()).count() > 1 {
+    let is_one_file =
+        lines.len() == 1 && (lines[0].len() < SAMPLE_ROWS || Path::new(path).is_file());
+    // Columns without a name can only be told apart by their position, which may differ from file to file.
+    if header.iter().filter(|name| name.trim().is_empty()).count() > 1 && is_one_file {
         format.delimiter = Some(*delimiter);
         format.has_header = Some(false);
-        format.skipped_lines =
-            1 + lines[0].iter().take_while(|line| is_above_header(line)).count() as u64;
+        format.skipped_lines = 1 + above_header(&lines[0]) as u64;
     }
 
     let mut columns = Vec::new();
@@ -173,12 +179,13 @@ fn places_of(
     header: &StringRecord,
     columns: &mut Vec<Sampled<'_>>,
 ) -> PlanResult<Vec<usize>> {
+    let is_first = columns.is_empty();
     let mut places = Vec::new();
     for (position, name) in header.iter().map(str::trim).enumerate() {
         let is_repeated = header.iter().take(position).any(|earlier| earlier.trim() == name);
         let name = match name {
             "" if is_repeated => format!("column{}", position + 1),
-            _ if is_repeated => refuse!(
+            _ if is_repeated && is_first => refuse!(
                 "{path} has two columns named '{name}'; rename one, or declare the table with CREATE TABLE"
             ),
             _ => name.to_owned(),
