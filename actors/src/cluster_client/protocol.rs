@@ -128,6 +128,7 @@ pub enum OrderAction {
         /// The parent folder of the savepoint; `None` for the folder of the checkpoints.
         folder: Option<String>,
         /// `true` if all windows fire first, as at the end of the input.
+        #[serde(default)]
         drain: bool,
     },
 }

@@ -55,7 +55,10 @@ pub struct StateEntries {
     /// The newest complete checkpoint. A failure may undo what came after it.
     pub checkpoint: Option<u64>,
     /// Objects with `key` and `value`, and with the times of a window.
-    #[cfg_attr(feature = "schema", schemars(with = "Vec<serde_json::Value>"))]
+    #[cfg_attr(
+        feature = "schema",
+        schemars(with = "Vec<serde_json::Map<String, serde_json::Value>>")
+    )]
     pub entries: Vec<Box<RawValue>>,
     /// The entries as rows with the state's `columns`, in SQL.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -97,7 +100,11 @@ impl KnownState {
         let mut table = Vec::new();
         if let Some(view) = &self.view {
             for entry in stored.clone().take(limit) {
-                table.extend(view.rows(entry, &self.places)?);
+                let mut row = Vec::new();
+                self.rows
+                    .entry_type()
+                    .each(entry, &mut |raw| self.rows.write_row(raw, &mut row))?;
+                table.extend(view.rows(&row, &self.places)?);
             }
         }
 

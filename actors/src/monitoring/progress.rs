@@ -145,11 +145,17 @@ impl Figures {
             job.vertices[s.vertex_id as usize]
                 .operators
                 .iter()
-                .any(|operator| job.operators[operator.0 as usize].kind == kind)
+                .map(|operator| &job.operators[operator.0 as usize])
+                .any(|operator| operator.kind == kind && !operator.is_hidden)
         };
         let sources = subtasks.iter().filter(|s| has_operator(s, "source"));
         let sinks = subtasks.iter().filter(|s| has_operator(s, "sink"));
         let done = share_read(sources.clone());
+        let rejected_by_sinks = (0..)
+            .zip(&job.operators)
+            .filter(|(_, operator)| operator.kind == "sink")
+            .map(|(id, _)| telemetry.stats.probes.read(id, |found| found.rejections.count))
+            .sum();
 
         // `MAX` marks the end of the input.
         let is_time = |at: &i64| *at != Timestamp::MAX.0;
@@ -166,7 +172,7 @@ impl Figures {
             elapsed: telemetry.began.elapsed(),
             read: sources.map(|s| s.records_in).sum(),
             done,
-            written: sinks.map(|s| s.records_out).sum(),
+            written: sinks.map(|s| s.records_out).sum::<u64>().saturating_sub(rejected_by_sinks),
             late: subtasks.iter().map(|s| s.late).sum(),
             dead_letters: subtasks.iter().map(|s| s.dead_letters).sum(),
             watermark: subtasks

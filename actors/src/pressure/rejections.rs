@@ -114,7 +114,7 @@ impl RejectionWatch {
         let (name, reason) = match reasons.max() {
             Some((_, operator, pattern)) => (
                 job.operators[operator as usize].name.clone(),
-                format!(" The latest reason: {pattern}"),
+                format!(" The latest reason: {pattern}."),
             ),
             None => (job.vertex_name(VertexId(vertex)), String::new()),
         };

@@ -1,5 +1,6 @@
 //! The description of all routes in the format of OpenAPI, for readers and for client generators.
 
+mod enums;
 mod failures;
 mod parameters;
 
@@ -105,7 +106,7 @@ pub(super) fn describe<'a>(
         operations[method] = described;
     }
 
-    json!({
+    let mut described = json!({
         "openapi": "3.1.0",
         "info": {
             "title": "Tidegate",
@@ -114,10 +115,12 @@ pub(super) fn describe<'a>(
         },
         "components": {
             "securitySchemes": { "token": { "type": "http", "scheme": "bearer" } },
-            "schemas": types.answers.take_definitions(true),
+            "schemas": enums::with_named_variants(types.answers.take_definitions(true)),
         },
         "paths": paths,
-    })
+    });
+    enums::merge_constants(&mut described);
+    described
 }
 
 #[cfg(test)]

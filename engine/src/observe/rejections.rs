@@ -118,7 +118,7 @@ pub fn pattern_of(reason: &str) -> String {
 
         if is_quote && !pattern.ends_with("column ") && !pattern.ends_with("field ") {
             pattern.extend([&piece[..1], BLANK, &piece[..1]]);
-        } else if first.is_ascii_digit() && !pattern.ends_with("status ") {
+        } else if first.is_ascii_digit() && !keeps_number(&pattern) {
             pattern.push_str(BLANK);
         } else {
             pattern.extend(piece.chars().map(|c| if c.is_control() { ' ' } else { c }));
@@ -127,6 +127,12 @@ pub fn pattern_of(reason: &str) -> String {
 
     pattern.truncate(pattern.floor_char_boundary(MAX_PATTERN_BYTES));
     pattern
+}
+
+/// Returns `true` if the number after this text is no value of a record.
+fn keeps_number(before: &str) -> bool {
+    let before_digits = before.trim_end_matches(|c: char| c.is_ascii_digit() || ", ".contains(c));
+    before.ends_with("status ") || before_digits.ends_with("DECIMAL(")
 }
 
 /// Returns the length of the quoted text at the start of `text`; all of it if the quote isn't closed.
@@ -155,6 +161,7 @@ mod tests {
             (r#"string "a\" b" at line 12"#, r#"string "…" at line …"#),
             ("can't find field `id` in 7f3a", "can't find field `id` in …"),
             ("status 404\nfor 'cut off", "status 404 for '…'"),
+            ("7 is no DECIMAL(8, 2), 7", "… is no DECIMAL(8, 2), …"),
             ("größe € '", "größe € '…'"),
         ] {
             assert_eq!(pattern_of(reason), pattern);

@@ -8,7 +8,9 @@ const LINES = 7;
 // From so many vertices on, boxes and gaps are smaller.
 const LARGE = 40;
 
-function clip(text, length) {
+function clip(text, room) {
+  // The capitals of SQL are wider than other letters.
+  const length = room - Math.ceil((text.slice(0, room).match(/[A-Z]/g)?.length ?? 0) / 4);
   return text.length > length ? `${text.slice(0, length - 1)}…` : text;
 }
 

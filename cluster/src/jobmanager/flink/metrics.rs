@@ -17,13 +17,13 @@ const AGGREGATES: [&str; 5] = ["min", "max", "avg", "sum", "skew"];
 pub(super) struct Choice {
     /// The metrics, with commas between them. Without it, the answer lists their names.
     pub get: Option<String>,
-    /// Where values are combined: some of `min`, `max`, `sum`, `avg` and `skew`.
+    /// The ways to combine values: some of `min`, `max`, `sum`, `avg` and `skew`.
     pub agg: Option<String>,
-    /// Where subtasks are combined: their numbers, such as `0-3,7`.
+    /// The subtasks whose values are combined, such as `0-3,7`.
     pub subtasks: Option<String>,
-    /// Where jobs are combined: their ids.
+    /// The ids of the jobs whose values are combined.
     jobs: Option<String>,
-    /// Where TaskManagers are combined: their ids.
+    /// The ids of the TaskManagers whose values are combined.
     taskmanagers: Option<String>,
 }
 

@@ -2,6 +2,7 @@
 //!
 //! `shapes.txt` has a line for each: method, path, and the shape in Flink 2.3. `n`, `s` and `b` are a number, a
 //! string and a boolean, and `?` is any value. A field with `?` is optional, one with `|` may be null, and `{id}` is any id.
+//! A second spelling of a field is a pattern, as in `^start_time$`, because generated clients would have one name for both.
 
 use serde_json::{Map, Value, json};
 
@@ -23,7 +24,7 @@ fn schema(shape: &Value) -> Value {
         },
         Value::Array(items) => match items.first() {
             Some(item) => json!({ "type": "array", "items": schema(item) }),
-            None => json!({ "type": "array" }),
+            None => json!({ "type": "array", "items": {} }),
         },
         Value::String(kind) => match kind.as_str() {
             "n" => json!({ "type": "number" }),
@@ -45,10 +46,15 @@ fn object(fields: &Map<String, Value>) -> Value {
             if may_be_null { json!({ "anyOf": [plain, { "type": "null" }] }) } else { plain },
         )
     });
-    let required = fields.keys().filter(|field| !field.ends_with('?')).map(|field| name(field));
+    let (patterns, properties): (Map<_, _>, Map<_, _>) =
+        properties.partition(|(name, _)| name.ends_with('$'));
+
+    let required =
+        fields.keys().filter(|field| !field.ends_with(['?', '$'])).map(|field| name(field));
     json!({
         "type": "object",
-        "properties": properties.collect::<Map<_, _>>(),
+        "properties": properties,
+        "patternProperties": patterns,
         "required": required.collect::<Vec<_>>(),
         "additionalProperties": false,
     })
