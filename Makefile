@@ -122,15 +122,15 @@ tests: setup ## Run all suites of tests, quick and slow, and the examples in the
 
 # The second package asks for the features that the whole workspace would, so that nothing is compiled twice.
 SQL_UNITS := --profile ci --package tidegate-sql --package integration-tests --lib
-SQL_TESTS = TIDEGATE_PROGRAMS=$(CARGO_TARGET_DIR)/ci PYTHONDONTWRITEBYTECODE=1
-SQL_PYTHON = "$$(.ci/tool python sql-peers duckdb 'confluent-kafka~=2.16.0')/python"
+SQL_TESTS = HYPOTHESIS_STORAGE_DIRECTORY=$(CARGO_TARGET_DIR)/hypothesis TIDEGATE_PROGRAMS=$(CARGO_TARGET_DIR)/ci PYTHONDONTWRITEBYTECODE=1
+SQL_PYTHON = "$$(.ci/tool python sql-tests duckdb 'confluent-kafka~=2.16.0' 'openapi-python-client~=0.26.0' 'schemathesis~=4.3.0')/python"
 OUTSIDE = '$(or $($1),$(error name a copy of $2 outside this checkout: $1=path))'
 
 sql-programs: setup
-	cargo build $(ALL) --exclude engine-docs --bins --example long_haul --example own_functions --example nexmark
+	cargo build $(ALL) --exclude engine-docs --bins --example long_haul --example own_functions --example nexmark --example bottlenecks
 	cargo test $(SQL_UNITS) --no-run
 
-test-sql: sql-programs ## Test SQL against DuckDB and Flink's recorded answers, with kills, edits, Kafka, PostgreSQL and a cluster
+test-sql: sql-programs ## Test SQL against DuckDB and Flink's recorded answers, with kills, edits, Kafka, PostgreSQL and a cluster; and the REST API with generated clients
 	cargo test $(SQL_UNITS) --quiet
 	@$(SQL_TESTS) .ci/with-servers $(SQL_PYTHON) -m unittest discover -v -s integration-tests/sql
 
@@ -269,7 +269,7 @@ autoscale: setup ## Print the load and the size of a job on a cluster that sizes
 manual: setup-test ## Write the references of the manual again, and the examples with their output
 	@TIDEGATE_WRITE_MANUAL=1 TEST=manual:: $(LOOP) test
 
-pictures: setup ## Take the manual's pictures of the dashboard again
+pictures: sql-programs ## Take the manual's pictures of the dashboard again
 	@TIDEGATE_SCREENSHOTS=$(CURDIR)/docs/pictures TEST=pictures:: $(LOOP) test
 
 semver: setup ## Compare the public API with that of the released version (cargo-semver-checks, installed into the cache)

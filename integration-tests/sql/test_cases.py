@@ -1,4 +1,4 @@
-"""Each file in cases/ has a script, its plan and its output. The names in a plan decide whether saved state is found.
+"""Each file in cases/ has a script, its plan and its output.
 
 With UPDATE=1, the files get what the program prints now.
 """

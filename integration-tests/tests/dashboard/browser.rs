@@ -167,9 +167,28 @@ impl Page {
         self.run("return window.hasMissed === true").await == false
     }
 
+    /// Lets the page fetch new samples of records, as the first ones may be empty.
+    pub async fn keep_looking(&self) {
+        self.shows("Keep looking").await;
+        self.click(".tools input[type=checkbox]").await;
+    }
+
+    /// Loads the page again until it shows a text, for views that ask only once.
+    pub async fn shows_after_reload(&self, wanted: &str) -> String {
+        let began = Instant::now();
+        loop {
+            if let Ok(text) = tokio::time::timeout(Duration::from_secs(2), self.shows(wanted)).await
+            {
+                return text;
+            }
+            assert!(began.elapsed() < PATIENCE, "no '{wanted}' in:\n{}", self.text().await);
+            self.0.refresh().await.expect("the page loads");
+        }
+    }
+
     /// Types into a field.
     pub async fn type_into(&self, selector: &str, text: &str) {
-        let found = self.0.find(Locator::Css(selector)).await;
+        let found = self.0.wait().at_most(PATIENCE).for_element(Locator::Css(selector)).await;
         let field = found.unwrap_or_else(|error| panic!("{selector}: {error}"));
         field.send_keys(text).await.expect("it takes text");
     }

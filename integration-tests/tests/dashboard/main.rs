@@ -5,7 +5,9 @@ mod charts;
 mod cluster;
 mod large;
 mod pictures;
+mod records;
 mod regions;
+mod submit;
 mod tools;
 
 use integration_tests::PATIENCE;
@@ -88,7 +90,7 @@ fn a_slow_sink_is_named_and_every_view_shows_its_part() {
         page.click("nav a:nth-of-type(3)").await;
         page.shows("waits for its first barrier").await;
         page.click("nav a:nth-of-type(4)").await;
-        page.shows("orders -> watermarks / 0").await;
+        page.shows("orders / 0").await;
         page.click("nav a:nth-of-type(5)").await;
         page.shows("all subtasks run").await;
         // The slider goes back in time, and the address tells it.
@@ -197,8 +199,7 @@ fn markup_in_names_and_records_is_text() {
     let (job, address) = start(&env, MARKUP);
     browser::run(|page| async move {
         page.open(address, "#/current/graph?edge=0").await;
-        page.shows("Look at records").await;
-        page.click("section button:not([disabled]) ~ button, .panel > button").await;
+        page.keep_looking().await;
         let text = page.shows("Most frequent keys").await;
         assert!(text.contains("onerror"), "{text}");
         let found = page.run("return document.querySelectorAll('img').length").await;

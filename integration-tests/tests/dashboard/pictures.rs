@@ -2,8 +2,9 @@
 
 use super::browser;
 use super::cluster::{PHONE, address};
+use super::submit::has_sql;
 use integration_tests::cluster::{Cluster, signal};
-use integration_tests::processes::{Running, example};
+use integration_tests::processes::{Running, command, example, root};
 use integration_tests::{ports, until};
 use rustix::process::Signal;
 use serde_json::Value;
@@ -36,6 +37,60 @@ fn the_example_of_the_manual_names_its_hot_key() {
         page.click("nav a:nth-of-type(3)").await;
         page.shows("waits for its first barrier").await;
         page.save_picture("checkpoints").await;
+    });
+}
+
+/// Runs the commands of the tour in a folder, with the dashboard at this address.
+fn start_tour(folder: &std::path::Path, address: SocketAddr) -> Running {
+    let page = std::fs::read_to_string(root().join("docs/operate/wrong-results.md")).unwrap();
+    let block = page.split("```").nth(1).and_then(|block| block.strip_prefix("sh")).unwrap();
+    let commands =
+        block.replace("8090", &address.to_string()).replace("\ntidegate ", "\nexec \"$0\" ");
+
+    let job =
+        Command::new("bash").args(["-ec", &commands]).arg(command()).current_dir(folder).spawn();
+    let job = Running(job.unwrap());
+    until("the job listens", || TcpStream::connect(address).is_ok());
+    job
+}
+
+#[test]
+fn the_tour_finds_its_three_faults() {
+    if !has_sql() {
+        return;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let address = SocketAddr::from(([127, 0, 0, 1], ports::lease()));
+    let _job = start_tour(folder.path(), address);
+
+    browser::run(|page| async move {
+        page.open(address, "").await;
+        page.shows("% of its records").await;
+
+        for (picture, height, view, texts) in [
+            ("tour-letters", 870, "letters", &[",50' is not a valid DECIMAL", "orders.csv"][..]),
+            (
+                "tour-records",
+                1150,
+                "graph?vertex=0",
+                &[";PAID;", "After SELECT .. WHERE status = 'paid'", "+I customer: '"],
+            ),
+            ("tour-keys", 1000, "graph?edge=0", &[": customer: 'guest'"]),
+            ("tour-state", 580, "state?key=guest", &["customer\tsum(CAST(price", "guest\t"]),
+        ] {
+            page.0.set_window_size(1300, height).await.unwrap();
+            page.open(address, &format!("#/current/{view}")).await;
+            for text in texts {
+                page.shows(text).await;
+            }
+            page.save_picture(picture).await;
+        }
+
+        page.open(address, "#/current/graph?vertex=1").await;
+        page.shows("+U[guest, ").await;
+        page.shows("others in the same actors have the rest").await;
+        page.open(address, "#/current/metrics?metrics=tidegate_vertex_rejected_ratio").await;
+        page.shows("0: 0.1").await;
     });
 }
 

@@ -1,0 +1,162 @@
+"""The route that takes SQL, and the routes with which one looks into its job."""
+
+import json
+import re
+import shutil
+import subprocess
+import unittest
+import uuid
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote
+
+from clusters import JOBMANAGERS, Cluster
+from engines import PROGRAMS, ROOT, TIMEOUT_SECONDS, files, folder, wait_until
+
+FOLLOWED = ", 'source.monitor-interval' = '100 ms'"
+TABLES = f"""-- The orders of a shop, once with 'password' = 'tulip'
+CREATE TABLE orders (shop STRING, cents BIGINT, t TIMESTAMP(3), WATERMARK FOR t AS t) {files("${IN}", "csv", FOLLOWED)}
+CREATE TABLE o (shop STRING, x BIGINT, y BIGINT) WITH ('connector' = 'print');
+"""
+TOTALS = "INSERT INTO o SELECT shop, sum(cents), 0 FROM orders GROUP BY shop"
+NOON = "2026-01-01 12:00:00"
+
+
+class Rest(unittest.TestCase):
+    def setUp(self) -> None:
+        self.cluster = Cluster(self)
+        self.input = folder()
+        (self.input / "1").write_text(f"north,5,{NOON}\nnorth,7,{NOON}\n")
+
+    def request(self, action: str, statement: str, **fields: object) -> dict[str, object]:
+        return {"action": action, "script": TABLES + statement, "variables": {"IN": str(self.input)}, **fields}
+
+    def submit(self, statement: str, *options: str) -> str:
+        request = self.request("submit", statement, arguments=["--parallelism=1", *options], folder=str(folder()))
+        status, answer = self.cluster.call("sql", request)
+        self.assertEqual(status, 200, answer)
+        return str(answer["job"])
+
+    def await_table(self, job: str, step: str, expected: list[list[str]], key: str = "north") -> None:
+        """Waits until the state of a step has these columns and rows for a key."""
+        seen: list[Any] = []
+
+        def has_it() -> bool:
+            seen[:] = self.cluster.get(f"jobs/{job}/state") or []
+            for state in [state for state in seen if state["operator_name"] == step and "columns" in state]:
+                path = f"jobs/{job}/state/{quote(state['operator'], safe='')}/{state['state']}?key={quote(key)}"
+                seen[:] = [state["columns"], *(self.cluster.get(path) or {}).get("table", [])]
+            return seen == expected
+
+        try:
+            wait_until(has_it)
+        finally:
+            self.assertEqual(seen, expected)
+
+    def test_mistakes_have_their_place_and_start_nothing(self) -> None:
+        secret = "CREATE TABLE p (a INT) WITH ('connector' = 'jdbc', 'table-name' = 'p',\n'url' = 'jdbc:postgresql://a:b@localhost/c');"
+        for statement, place, words in [
+            (TOTALS.replace("cents", "cent"), [4, 32], "did you mean 'cents'"),
+            ("\n  SELECT 1", [5, 3], "nobody would see"),
+            (secret + TOTALS, [5, 1], "others could read"),
+        ]:
+            status, text = self.cluster.call("sql", self.request("submit", statement))
+            self.assertEqual((status, [json.loads(text)[name] for name in ("line", "column")]), (422, place), text)
+            self.assertIn(words, text)
+
+        refusals: list[tuple[dict[str, object], int, str]] = [
+            ({"arguments": ["--fast"]}, 422, "unexpected argument '--fast'"),
+            ({"script": str(self.input / "1")}, 422, '"line":1'),
+            ({"script": " " * 130_000}, 400, "128 KB"),
+            ({"script": "\0"}, 400, "NUL"),
+            ({"variables": {"LD_PRELOAD": "x"}}, 400, "other code"),
+            ({"action": "upgrade"}, 400, "needs the id"),
+            ({"action": "upgrade", "job": "none"}, 404, "none"),
+            ({"job": "none"}, 400, "only an upgrade"),
+        ]
+        for fields, expected, words in refusals:
+            status, text = self.cluster.call("sql", self.request("submit", TOTALS) | fields)
+            self.assertEqual((status, words in text), (expected, True), text)
+
+        check = json.dumps(self.request("check", TOTALS)).encode()
+        for url in JOBMANAGERS:
+            statuses = [self.cluster.post(role, f"{url}/tidegate/v1/sql", check)[0] for role in self.cluster.tokens]
+            self.assertEqual(statuses, [403, 403, 200])
+        self.assertEqual(self.cluster.get("jobs"), [])
+
+    def test_an_upgrade_keeps_state_options_and_size(self) -> None:
+        job = self.submit(TOTALS, "--show-records", f"--checkpoint-dir={folder()}")
+        self.await_table(job, "GROUP BY shop", [["shop", "sum(cents)"], ["north", "12"]])
+        self.cluster.await_running(job)
+        self.cluster.run("submit", "rescale", job, "2")
+
+        script = TABLES + "SET 'pipeline.name' = 'other';" + TOTALS.replace("sum(cents), 0", "max(cents), sum(cents)")
+        request = {"action": "upgrade", "job": "o", "script": script, "id": uuid.uuid4().hex}
+        self.assertEqual([self.cluster.call("sql", request)[0] for _ in range(2)], [200, 200])
+        handover = f"jobs/{job}/handovers/{request['id']}"
+        wait_until(lambda: "running" not in self.cluster.get(handover))
+        self.assertIn("done", self.cluster.get(handover))
+
+        self.await_table(job, "GROUP BY shop", [["shop", "max(cents)", "sum(cents)"], ["north", "NULL", "12"]])
+        info = self.cluster.get(f"jobs/{job}/info")
+        self.assertEqual((info["summary"]["name"], info["summary"]["slots"]), ("o", 2))
+        self.assertNotIn("tulip", str(info))
+        self.assertEqual(self.cluster.get(f"jobs/{job}/scripts"), [script.replace("tulip", "******") + "\n"])
+
+    def test_each_kind_of_state_is_a_table(self) -> None:
+        windows = "SELECT shop, sum(cents), 0 FROM orders GROUP BY shop, {}(t, INTERVAL '1' HOUR)"
+        ranked = "SELECT *, ROW_NUMBER() OVER (PARTITION BY shop ORDER BY cents DESC) AS n FROM orders"
+        queries = [
+            windows.format("TUMBLE"),
+            windows.format("SESSION"),
+            f"SELECT shop, cents, n FROM ({ranked}) r WHERE n <= 2",
+            "SELECT '', a.cents, b.cents FROM orders a JOIN orders b ON a.shop = b.shop AND a.cents < 6 AND b.cents > 6",
+            "SELECT shop, cents, count(*) FROM orders GROUP BY shop, cents",
+        ]
+        job = self.submit("INSERT INTO o " + " UNION ALL ".join(queries), "--show-records")
+
+        for step, *table in [
+            ("GROUP BY shop, TUMBLE(3600000 ms)", "shop,rows since,sum(cents)", f"north,{NOON},12"),
+            ("GROUP BY shop, SESSION(3600000 ms)", "shop,window_start,window_end,sum(cents)", f"north,{NOON},2026-01-01 13:00:00,12"),
+            ("ROW_NUMBER() BY shop", "shop,cents", "north,7", "north,5"),
+            ("JOIN orders ON shop", "shop,side of the join,left.cents,right.cents", "north,left,5,", "north,right,,7"),
+        ]:
+            self.await_table(job, step, [line.split(",") for line in table])
+        self.await_table(job, "GROUP BY cents, shop", [["cents", "shop", "count(*)"], ["7", "north", "1"]], "7, 'north'")
+
+    def test_a_job_that_rejects_all_rows_says_so_without_showing_them(self) -> None:
+        cast = "INSERT INTO o SELECT '', CAST(shop AS BIGINT), 0 FROM orders"
+        job = self.submit(f"SET 'table.exec.on-error' = 'dead-letters'; {cast}")
+        wait_until(lambda: "rejects 100 % of its records, 2 so far" in self.cluster.run("read", "list"))
+
+        figures, letters = (self.cluster.get(f"jobs/{job}/{path}") for path in ("figures", "dead-letters"))
+        self.assertIn("is not a valid BIGINT", figures["diagnosis"]["text"])
+        self.assertEqual((figures["vertices"][-1]["records_out"], letters["operators"][0]["count"]), (0, 2))
+        self.assertNotIn("north", str([figures, letters]))
+        self.assertEqual(self.cluster.call(f"jobs/{job}/vertices/0/records")[0], 403)
+
+        name = "tidegate_vertex_rejected_ratio"
+        self.assertIn(name, (ROOT / "actors/grafana/alerts.yaml").read_text())
+        series = self.cluster.get(f"jobs/{job}/metrics?get={name}")[name]["series"]
+        self.assertEqual(max(values["max"] for values in series.values()), 1)
+
+        statuses = [self.cluster.call(f"jobs/{job}/dead-letters/retry", {}, role)[0] for role in ("read", "submit")]
+        self.assertEqual(statuses, [403, 409])
+
+    @unittest.skipUnless(shutil.which("jq"), "install jq")
+    def test_the_commands_of_the_manual_print_what_it_says(self) -> None:
+        page = (ROOT / "docs/cluster/curl.md").read_text().replace("http://127.0.0.1:8081", JOBMANAGERS[1])
+        commands, printed = ("".join(re.findall(f"```{kind}\n(.*?)```", page, re.DOTALL)) for kind in ("sh", "text"))
+        place = folder()
+        (place / "bottlenecks").symlink_to(PROGRAMS / "examples/bottlenecks")
+
+        variables = {**self.cluster.variables, "PATH": f"{PROGRAMS}:{self.cluster.variables['PATH']}"}
+        output = subprocess.check_output(["bash", "-ec", commands], cwd=place, env=variables, timeout=TIMEOUT_SECONDS)
+        self.assertEqual(output.decode(), printed)
+
+
+class WithoutProgram(unittest.TestCase):
+    def test_the_answer_says_how_to_install_it(self) -> None:
+        alone = Path(shutil.copy(PROGRAMS / "tidegate", folder())).parent
+        status, text = Cluster(self, alone).call("sql", {"action": "check", "script": TOTALS})
+        self.assertEqual((status, "make install-sql" in text), (409, True), text)

@@ -1,0 +1,86 @@
+//! The form that submits a program or a script.
+
+use super::browser::{self, Page};
+use super::cluster::{PHONE, address};
+use integration_tests::cluster::Cluster;
+use integration_tests::processes::{command, example};
+use integration_tests::this_test::skip;
+
+/// Returns `true` if the program for SQL was built, which `make test` leaves out.
+pub(super) fn has_sql() -> bool {
+    let is_built = command().with_file_name("tidegate-sql").is_file();
+    if !is_built {
+        skip("the dashboard of SQL", "run `make sql-programs` first");
+    }
+    is_built
+}
+
+async fn take_role(page: &Page, cluster: &Cluster, role: &str) {
+    let token = cluster.run(["token", "create", role, "--role", role]).well();
+    page.run(&format!("sessionStorage.setItem('tidegate-token', '{}')", token.trim())).await;
+}
+
+#[test]
+fn a_program_is_uploaded_by_an_admin_and_started() {
+    let cluster = Cluster::start(["--jobmanagers", "1", "--taskmanagers", "1", "--slots", "2"]);
+    browser::run(|page| async move {
+        page.open(address(&cluster.url(1)), "#/jobs/submit").await;
+        page.click("input[value=program]").await;
+        page.type_into("[name=executable]", example("bottlenecks").to_str().unwrap()).await;
+
+        take_role(&page, &cluster, "submit").await;
+        page.click("button.main").await;
+        page.shows_times("role admin", 2).await;
+
+        take_role(&page, &cluster, "admin").await;
+        page.type_into("[name=options]", "'none' --parallelism").await;
+        page.click("button.main").await;
+        page.shows("a value is required for '--parallelism").await;
+
+        page.type_into("[name=options]", " 2").await;
+        page.click("button.main").await;
+        page.shows("Dead letters").await;
+        assert_eq!(cluster.jobs()[0]["slots"], 2);
+    });
+}
+
+#[test]
+fn a_script_is_checked_corrected_and_started() {
+    const SCRIPT: &str = "CREATE TABLE notes (line STRING) WITH ('connector' = 'filesystem', 'path' = '${IN}',\n\
+        'format' = 'raw', 'source.monitor-interval' = '1 s'); CREATE TABLE o (note STRING) WITH ('connector' = 'print');\n\
+        INSERT INTO o SELECT lin FROM notes WHERE line <> '<img src=x>'";
+    if !has_sql() {
+        return;
+    }
+    let cluster = Cluster::start(["--jobmanagers", "1", "--taskmanagers", "1", "--slots", "1"]);
+    let notes = tempfile::tempdir().unwrap();
+    std::fs::write(notes.path().join("1"), "hello\n").unwrap();
+
+    browser::run(|page| async move {
+        page.open(address(&cluster.url(1)), "#/jobs/submit").await;
+        take_role(&page, &cluster, "admin").await;
+        page.type_into("textarea", SCRIPT).await;
+        page.type_into("[type=password]", notes.path().to_str().unwrap()).await;
+        page.type_into("[name=options]", "--parallelism 1").await;
+        page.click("[name=records]").await;
+
+        page.click("form [type=button]").await;
+        page.shows("Line 3, column 22: unknown column 'lin'").await;
+        // The wrong word is selected, so typing replaces it.
+        page.type_into("textarea", "line").await;
+        page.click("form [type=button]").await;
+        page.shows("from notes -> WHERE line <> '<img src=x>' -> into o").await;
+        page.resize(PHONE).await;
+        page.fits("the form").await;
+
+        page.click("button.main").await;
+        page.click("a.vertex").await;
+        page.keep_looking().await;
+        page.shows("+I note: 'hello'").await;
+        for view in ["script", "settings"] {
+            page.click(&format!("nav a[href$={view}]")).await;
+            page.shows(&SCRIPT.replace("lin ", "line ")).await;
+            page.fits(view).await;
+        }
+    });
+}
