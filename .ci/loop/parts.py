@@ -111,7 +111,7 @@ PARTS = [
     Part("deny", Stage.CHECKS, paths=PACKAGING + "|deny"),
     Part("page", Stage.CHECKS, paths=r"^actors/(dashboard|src/http)|^\.ci/page"),
     Part("alerts", Stage.CHECKS, paths="alerts"),
-    Part("test-sql", Stage.CHECKS, servers=["kafka", "postgres"], paths=r"(^|/)sql[/.]|^(engine|connectors|cluster)/"),
+    Part("test-sql", Stage.CHECKS, servers=["kafka", "postgres"], paths=r"(^|/)sql[/.]|^(engine|connectors)/|/openapi"),
     Part("clippy", Stage.COMPILERS),
     Part("package", Stage.COMPILERS, paths=PACKAGING + r"|^\.ci/package"),
     Part("docs", Stage.COMPILERS),

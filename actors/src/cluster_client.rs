@@ -10,6 +10,7 @@ mod ledger;
 mod master;
 mod protocol;
 mod regions;
+pub mod secrets;
 mod submission;
 mod upgrade;
 

@@ -462,7 +462,7 @@ impl OpenContext<'_> {
     /// Returns the log of the reasons for which it rejects records.
     #[doc(hidden)]
     pub fn rejection_log(&self) -> RejectionLog {
-        RejectionLog(self.build.stats.probes.of(self.operator.0))
+        RejectionLog::new(self.build.stats.probes.of(self.operator.0))
     }
 
     pub(crate) fn is_of_sink(&self) -> bool {

@@ -80,6 +80,9 @@ class Files(unittest.TestCase):
         ]:
             self.assertEqual(answer("SELECT sum(a), sum(b) FROM " + written(a=first, b=second)), counted([[3, 300]]))
 
+        self.assertEqual(answer("SELECT sum(column3) FROM " + written(a="a,,\n1,2,3\n", b="a,,\n4,5,6\n")), counted([[9]]))
+        self.assert_says("SELECT * FROM " + written(a="a,,\n1,2,3\n", b=",,a\n4,5,6\n"), "different headers", exit_code=1)
+
     def test_a_row_that_looks_like_the_header_is_a_row(self) -> None:
         self.assertEqual(answer("SELECT * FROM " + written(a="a,b,n\nB,A,1\na,a,2\n")), counted([["B", "A", 1], ["a", "a", 2]]))
 

@@ -13,8 +13,8 @@ from contextlib import suppress
 from importlib import import_module
 from typing import Any
 
-from clusters import JOBMANAGERS, PORT, Cluster
 from engines import PROGRAMS, folder, saved, wait_until
+from local_cluster import JOBMANAGERS, PORT, Cluster
 
 hypothesis = import_module("hypothesis")
 schemathesis = import_module("schemathesis")

@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from clusters import JOBMANAGERS, Cluster
 from engines import PROGRAMS, ROOT, TIMEOUT_SECONDS, files, folder, wait_until
+from local_cluster import JOBMANAGERS, Cluster
 
 FOLLOWED = ", 'source.monitor-interval' = '100 ms'"
 TABLES = f"""-- The orders of a shop, once with 'password' = 'tulip'
@@ -112,7 +112,10 @@ class Rest(unittest.TestCase):
             f"SELECT shop, cents, n FROM ({ranked}) r WHERE n <= 2",
             "SELECT '', a.cents, b.cents FROM orders a JOIN orders b ON a.shop = b.shop AND a.cents < 6 AND b.cents > 6",
             "SELECT shop, cents, count(*) FROM orders GROUP BY shop, cents",
+            "SELECT shop, 0, count(*) FROM orders GROUP BY shop, t",
         ]
+        with (self.input / "1").open("a") as file:
+            file.write(f'"a, b",1,{NOON}\n')
         job = self.submit("INSERT INTO o " + " UNION ALL ".join(queries), "--show-records")
 
         for step, *table in [
@@ -123,9 +126,11 @@ class Rest(unittest.TestCase):
         ]:
             self.await_table(job, step, [line.split(",") for line in table])
         self.await_table(job, "GROUP BY cents, shop", [["cents", "shop", "count(*)"], ["7", "north", "1"]], "7, 'north'")
+        self.await_table(job, "GROUP BY shop, t", [["shop", "t", "count(*)"], ["a, b", NOON, "1"]], f"'a, b', {NOON}")
 
     def test_a_job_that_rejects_all_rows_says_so_without_showing_them(self) -> None:
-        cast = "INSERT INTO o SELECT '', CAST(shop AS BIGINT), 0 FROM orders"
+        cast = "INSERT INTO o SELECT '', CAST(shop AS BIGINT), 0 FROM orders WHERE cents > 0"
+        (self.input / "2").write_text(f"south,0,{NOON}\n" * 100)
         job = self.submit(f"SET 'table.exec.on-error' = 'dead-letters'; {cast}")
         wait_until(lambda: "rejects 100 % of its records, 2 so far" in self.cluster.run("read", "list"))
 

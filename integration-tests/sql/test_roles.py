@@ -4,8 +4,8 @@ import json
 import unittest
 import uuid
 
-from clusters import JOBMANAGERS, Cluster
 from engines import files, folder, saved
+from local_cluster import JOBMANAGERS, Cluster
 
 REFUSAL = "takes the role admin"
 

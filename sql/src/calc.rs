@@ -65,6 +65,8 @@ pub struct Failure {
     /// The row with the names of its columns, for the dashboard.
     pub shown: String,
     pub reason: String,
+    /// The row has passed all filters.
+    pub is_past_filters: bool,
 }
 
 impl Failure {
@@ -74,6 +76,7 @@ impl Failure {
             number,
             row: text::show_all(row, types, Style::Output),
             shown: named(columns, row),
+            is_past_filters: false,
             reason,
         }
     }
@@ -118,7 +121,9 @@ impl Program {
             });
         }
         if !self.keeps_columns() {
+            let earlier = failures.len();
             self.project(rows, &mut failures);
+            failures[earlier..].iter_mut().for_each(|failure| failure.is_past_filters = true);
         }
 
         if !failures.is_empty() {

@@ -66,7 +66,7 @@ pub struct Retried {
 
 impl OperatorLetters {
     fn new(operator: String, rejections: Rejections, access: Access) -> Self {
-        let Rejections { count, mut reasons } = rejections;
+        let Rejections { count, mut reasons, .. } = rejections;
         reasons.sort_by_key(|reason| (Reverse(reason.count), reason.pattern.clone()));
         if !access.show_records {
             reasons.iter_mut().for_each(|reason| reason.examples.clear());

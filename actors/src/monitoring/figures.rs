@@ -83,7 +83,7 @@ pub struct VertexFigures {
     /// Dead letters per second.
     #[serde(default)]
     pub rejected_rate: f64,
-    /// Share of its latest records that became dead letters.
+    /// Highest share of its latest records that any of its operators has made dead letters.
     #[serde(default)]
     pub rejected_share: f64,
     /// Milliseconds for which an external system has not answered.

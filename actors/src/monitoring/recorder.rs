@@ -215,7 +215,7 @@ impl Recorder {
     ) -> Diagnosis {
         let Telemetry { job, stages, stats, .. } = &self.telemetry;
         let late = self.late.diagnose(job, interval.subtasks);
-        let loss = RejectionWatch::diagnose(job, &stats.probes, interval.vertices).or(late);
+        let loss = self.rejections.diagnose(job, &stats.probes).or(late);
         let loses_records = loss.is_some();
 
         let mut found = loss.unwrap_or_else(|| blame_stage(found, job, stages));

@@ -5,7 +5,10 @@ use crate::monitoring::figures::VertexFigures;
 use std::collections::VecDeque;
 
 /// The seconds over which the lowest backlog is taken. It rises and falls with each fetch.
-const PERIOD_SECONDS: usize = 5;
+const SHORT_PERIOD: usize = 5;
+
+/// The seconds for a backlog that grows in steps, or slowly beneath its ups and downs.
+const LONG_PERIOD: usize = 120;
 
 /// The periods in a row over which that must rise.
 const PERIODS: usize = 3;
@@ -46,15 +49,20 @@ impl BacklogWatch {
 
     fn grows_to(&mut self, backlog: u64, rate: f64) -> bool {
         self.0.push_back(backlog);
-        if self.0.len() > PERIODS * PERIOD_SECONDS {
+        if self.0.len() > PERIODS * LONG_PERIOD {
             self.0.pop_front();
         }
 
-        let periods = self.0.make_contiguous().chunks_exact(PERIOD_SECONDS);
-        let lows: Vec<u64> = periods.filter_map(|period| period.iter().min().copied()).collect();
-        let is_large =
-            lows.get(PERIODS - 1).is_some_and(|low| *low as f64 > rate * MIN_BACKLOG_SECONDS);
-        is_large && lows.is_sorted_by(|earlier, later| earlier < later)
+        let seconds = &*self.0.make_contiguous();
+        let grows = |period: usize| {
+            let newest_first = seconds.rchunks_exact(period).take(PERIODS);
+            let lows: Vec<u64> =
+                newest_first.filter_map(|period| period.iter().min().copied()).collect();
+            lows.len() == PERIODS
+                && lows[0] as f64 > rate * MIN_BACKLOG_SECONDS
+                && lows.is_sorted_by(|later, earlier| later > earlier)
+        };
+        backlog > 0 && (grows(SHORT_PERIOD) || grows(LONG_PERIOD))
     }
 }
 
@@ -62,7 +70,7 @@ impl BacklogWatch {
 mod tests {
     use super::*;
 
-    /// Returns the seconds of a minute in which a job that reads 1,000 records in each has a problem.
+    /// Returns the seconds of ten minutes in which a job that reads 1,000 records in each has a problem.
     fn troubled_seconds(backlog: fn(u64) -> u64) -> usize {
         let mut watch = BacklogWatch::default();
         let has_problem = |second: &u64| {
@@ -75,12 +83,13 @@ mod tests {
             watch.add(&[source], &mut diagnosis);
             diagnosis.problem
         };
-        (0..60).filter(has_problem).count()
+        (0..600).filter(has_problem).count()
     }
 
     #[test]
     fn only_a_backlog_that_keeps_growing_is_a_problem() {
-        assert_eq!(troubled_seconds(|second| 400_000 + 100 * second + second % 2 * 5000), 46);
+        assert_eq!(troubled_seconds(|second| 400_000 + 100 * second + second % 2 * 5000), 586);
+        assert_eq!(troubled_seconds(|second| 30_000 + second / 30 * 50_000 - second * 1000), 241);
         assert_eq!(troubled_seconds(|second| 400_000 - 100 * second), 0, "it catches up");
         assert_eq!(troubled_seconds(|second| second % 4 * 9000), 0, "bursts");
         assert_eq!(troubled_seconds(|second| second), 0, "a moment of work");

@@ -2,7 +2,7 @@
 
 use super::reason::{Bottleneck, Diagnosis};
 use crate::monitoring::figures::{VertexFigures, rounded};
-use tidegate_engine::graph::{JobGraph, SINK_KIND, SOURCE_KIND, VertexId};
+use tidegate_engine::graph::{JobGraph, OperatorId, SINK_KIND, SOURCE_KIND};
 use tidegate_engine::observe::Probes;
 
 /// The records that one verdict needs, unless all so far were rejected.
@@ -14,19 +14,27 @@ const MIN_REJECTED_SHARE: f64 = 0.1;
 const ADVICE: &str =
     "The dashboard lists its dead letters by reason. Correct the input or the job.";
 
-/// The rejected records of each vertex in one attempt.
+/// The rejected records of one attempt.
 #[derive(Default)]
-pub(crate) struct RejectionWatch(Vec<OfVertex>);
+pub(crate) struct RejectionWatch {
+    operators: Vec<Share>,
+    vertices: Vec<Totals>,
+    /// The operator with the highest share in the last interval.
+    worst: Culprit,
+}
 
+/// The counters of a vertex at the end of the last interval.
 #[derive(Clone, Default)]
-struct OfVertex {
-    input: Share,
-    /// Sinks are judged by the records that they get, which may be few after an aggregation.
-    sinks: Share,
-    /// All dead letters at the end of the last interval.
+struct Totals {
     rejected: u64,
-    /// The records that were sent or written by then.
     written: u64,
+}
+
+#[derive(Default)]
+struct Culprit {
+    operator: u32,
+    share: f64,
+    rejected: u64,
 }
 
 /// The latest share of rejected records, with the counters at that time. It holds while no records arrive.
@@ -62,73 +70,88 @@ impl RejectionWatch {
         vertices: &mut [VertexFigures],
         seconds: f64,
     ) {
-        self.0.resize(vertices.len(), OfVertex::default());
+        self.operators.resize(job.operators.len(), Share::default());
+        self.vertices.resize(vertices.len(), Totals::default());
+        self.worst = Culprit::default();
         let rate = |now: u64, last: &mut u64| {
             (now.saturating_sub(std::mem::replace(last, now)) as f64 / seconds).round()
         };
 
-        for ((figures, vertex), watched) in vertices.iter_mut().zip(&job.vertices).zip(&mut self.0)
-        {
-            let (mut of_source, mut of_operators, mut of_sinks) = (0, 0, 0);
-            for operator in &vertex.operators {
-                let count = probes.read(operator.0, |found| found.rejections.count);
-                match &*job.operators[operator.0 as usize].kind {
-                    SOURCE_KIND => of_source += count,
-                    SINK_KIND => of_sinks += count,
-                    _ => of_operators += count,
-                }
-            }
-            // A user's own source may only count its dead letters. No source counts them as read.
-            let unread =
-                of_source.max(figures.dead_letters.saturating_sub(of_operators + of_sinks));
-
-            let input = watched.input.update(figures.records_in + unread, unread + of_operators);
-            let sinks = watched.sinks.update(figures.records_out, of_sinks);
-            figures.rejected_share = rounded(input.max(sinks));
-            figures.dead_letters = unread + of_operators + of_sinks;
-            figures.rejected_rate = rate(figures.dead_letters, &mut watched.rejected);
+        for (vertex, figures) in vertices.iter_mut().enumerate() {
+            let of_sinks = self.measure_operators(job, probes, vertex, figures);
+            let last = &mut self.vertices[vertex];
+            figures.rejected_rate = rate(figures.dead_letters, &mut last.rejected);
 
             figures.records_out = figures.records_out.saturating_sub(of_sinks);
-            let written = rate(figures.records_out, &mut watched.written);
+            let written = rate(figures.records_out, &mut last.written);
             if of_sinks > 0 {
                 figures.out_rate = written;
             }
         }
     }
 
-    /// Returns the diagnosis for the first vertex that rejects many records.
-    pub fn diagnose(
+    /// Judges each operator of a vertex by the records that reach it. Returns the number that its sinks have rejected.
+    fn measure_operators(
+        &mut self,
         job: &JobGraph,
         probes: &Probes,
-        vertices: &[VertexFigures],
-    ) -> Option<Diagnosis> {
-        let (vertex, figures) =
-            (0..).zip(vertices).find(|(_, vertex)| vertex.rejected_share >= MIN_REJECTED_SHARE)?;
+        vertex: usize,
+        figures: &mut VertexFigures,
+    ) -> u64 {
+        let counted = std::mem::take(&mut figures.dead_letters);
+        let mut of_sinks = 0;
 
-        let reasons = job.vertices[vertex as usize].operators.iter().filter_map(|operator| {
-            probes.read(operator.0, |found| {
-                let latest = found.rejections.reasons.last()?;
-                Some((latest.at, operator.0, latest.pattern.clone()))
-            })
-        });
-        let (name, reason) = match reasons.max() {
-            Some((_, operator, pattern)) => (
-                job.operators[operator as usize].name.clone(),
-                format!(" The latest reason: {pattern}."),
-            ),
-            None => (job.vertex_name(VertexId(vertex)), String::new()),
-        };
+        for &OperatorId(operator) in job.vertices[vertex].operators.iter().rev() {
+            let (mut rejected, accepted) =
+                probes.read(operator, |found| (found.rejections.count, found.rejections.accepted));
+            let records = match &*job.operators[operator as usize].kind {
+                SOURCE_KIND => {
+                    // A user's own source may only add to the count of its vertex. No source counts its letters as read.
+                    rejected = rejected.max(counted.saturating_sub(figures.dead_letters));
+                    figures.records_in + rejected
+                }
+                SINK_KIND => {
+                    of_sinks += rejected;
+                    figures.records_out
+                }
+                _ => accepted.map_or(figures.records_in, |accepted| accepted + rejected),
+            };
 
-        let percent = (figures.rejected_share * 100.0).round();
+            let share = self.operators[operator as usize].update(records, rejected);
+            figures.dead_letters += rejected;
+            figures.rejected_share = figures.rejected_share.max(rounded(share));
+            if share > self.worst.share {
+                self.worst = Culprit { operator, share, rejected };
+            }
+        }
+
+        figures.dead_letters = figures.dead_letters.max(counted);
+        of_sinks
+    }
+
+    /// Returns a diagnosis if an operator rejects many of its records.
+    pub fn diagnose(&self, job: &JobGraph, probes: &Probes) -> Option<Diagnosis> {
+        let Culprit { operator, share, rejected } = self.worst;
+        if share < MIN_REJECTED_SHARE {
+            return None;
+        }
+
+        let info = &job.operators[operator as usize];
+        let percent = (share * 100.0).round();
+        let mut text =
+            format!("'{}' rejects {percent} % of its records, {rejected} so far.", info.name);
+        if let Some(pattern) =
+            probes.read(operator, |found| Some(found.rejections.reasons.last()?.pattern.clone()))
+        {
+            text += &format!(" The latest reason: {pattern}.");
+        }
+
         Some(Diagnosis {
             // JobManagers of earlier versions read this, and know no other kind for it.
             kind: Bottleneck::Source,
             problem: true,
-            vertex: Some(vertex),
-            text: format!(
-                "'{name}' rejects {percent} % of its records, {} so far.{reason}",
-                figures.dead_letters
-            ),
+            vertex: Some(info.vertex.0),
+            text,
             advice: ADVICE.to_owned(),
             ..Diagnosis::default()
         })

@@ -264,7 +264,10 @@ const HELP: &[(&str, &str)] = &[
     ("vertex.pressure.network", "Share of a vertex's output that waits for credit."),
     ("vertex.pressure.queue", "Share of a vertex's queue in use."),
     ("vertex.pressure.state", "Share of the memory for state in use."),
-    ("vertex.rejected.ratio", "Share of a vertex's latest records that became dead letters."),
+    (
+        "vertex.rejected.ratio",
+        "Highest share of its latest records that an operator of a vertex has rejected.",
+    ),
     ("worker.memory.limit.bytes", "Memory that a worker may use."),
     ("worker.memory.resident.bytes", "Memory that a worker uses."),
     ("worker.memory.state.limit.bytes", "Part of a worker's memory that is for state."),

@@ -68,6 +68,8 @@ impl RejectionReason {
 pub struct Rejections {
     /// The number of all of them.
     pub count: u64,
+    /// The number of records that it has not rejected, if it counts those.
+    pub accepted: Option<u64>,
     /// Their reasons, with the latest one last.
     pub reasons: Vec<RejectionReason>,
 }
@@ -99,6 +101,7 @@ impl Rejections {
             examples.into_iter().for_each(|example| reason.add_example(example));
         }
         self.count = count;
+        self.accepted = other.accepted.into_iter().chain(self.accepted).reduce(u64::saturating_add);
     }
 }
 
@@ -112,11 +115,15 @@ pub fn pattern_of(reason: &str) -> String {
     {
         // An apostrophe within a word opens nothing.
         let is_quote = "'\"`".contains(first) && !pattern.ends_with(char::is_alphanumeric);
-        let length = if is_quote { quoted_length(rest, first) } else { word_length(rest, first) };
+        let is_name = pattern.ends_with("column ")
+            || pattern.ends_with("field ")
+            || pattern == "key " && rest.contains("': ");
+        let length =
+            if is_quote { quoted_length(rest, first, is_name) } else { word_length(rest, first) };
         let (piece, after) = rest.split_at(length);
         rest = after;
 
-        if is_quote && !pattern.ends_with("column ") && !pattern.ends_with("field ") {
+        if is_quote && !is_name {
             pattern.extend([&piece[..1], BLANK, &piece[..1]]);
         } else if first.is_ascii_digit() && !keeps_number(&pattern) {
             pattern.push_str(BLANK);
@@ -136,12 +143,14 @@ fn keeps_number(before: &str) -> bool {
 }
 
 /// Returns the length of the quoted text at the start of `text`; all of it if the quote isn't closed.
-fn quoted_length(text: &str, quote: char) -> usize {
+fn quoted_length(text: &str, quote: char, is_name: bool) -> usize {
     let mut ends = text.match_indices(quote).skip(1).map(|(at, _)| at + 1);
     let closes = |end: &usize| {
         !text[..end - 1].ends_with('\\') && !text[*end..].starts_with(char::is_alphanumeric)
     };
-    ends.find(closes).unwrap_or(text.len())
+    // A value may contain quotes itself, so only the last one is sure to end it.
+    let end = if is_name { ends.find(closes) } else { ends.filter(closes).last() };
+    end.unwrap_or(text.len())
 }
 
 /// Returns the length of the word at the start of `text`, or else that of its first character.
@@ -162,6 +171,8 @@ mod tests {
             ("can't find field `id` in 7f3a", "can't find field `id` in …"),
             ("status 404\nfor 'cut off", "status 404 for '…'"),
             ("7 is no DECIMAL(8, 2), 7", "… is no DECIMAL(8, 2), …"),
+            ("key 'n': 'Jones' car' isn't an INT", "key 'n': '…' isn't an INT"),
+            ("key 'ann' not found", "key '…' not found"),
             ("größe € '", "größe € '…'"),
         ] {
             assert_eq!(pattern_of(reason), pattern);

@@ -93,9 +93,42 @@ impl RecordTap {
 
 /// Notes why a subtask rejects records.
 #[derive(Clone, Debug, Default)]
-pub struct RejectionLog(pub(crate) Arc<Probe>);
+pub struct RejectionLog {
+    probe: Arc<Probe>,
+    /// The accepted records that the probe doesn't know yet.
+    unreported: u64,
+    /// The accepted records since the latest rejection that it knows.
+    reported: u64,
+}
 
 impl RejectionLog {
+    pub(crate) fn new(probe: Arc<Probe>) -> Self {
+        RejectionLog { probe, unreported: 0, reported: 0 }
+    }
+
+    /// Counts records that were not rejected. Behind a filter, the numbers of the vertex don't tell those.
+    ///
+    /// A run of them is reported whenever its length has doubled, which hardly ever takes the lock.
+    #[inline(always)]
+    pub fn accept(&mut self, count: u64) {
+        self.unreported += count;
+        if self.unreported > self.reported {
+            self.report_accepted();
+        }
+    }
+
+    /// Ends a run of accepted records. An operator that counts those calls this before it adds a rejected one.
+    pub fn end_run(&mut self) {
+        self.report_accepted();
+        self.reported = 0;
+    }
+
+    #[cold]
+    fn report_accepted(&mut self) {
+        *self.probe.findings.lock().rejections.accepted.get_or_insert(0) += self.unreported;
+        self.reported += std::mem::take(&mut self.unreported);
+    }
+
     /// Counts a record. `origin` is called only if the record is kept as an example.
     #[cold]
     pub fn add(
@@ -106,8 +139,8 @@ impl RejectionLog {
     ) {
         let at = Clock::System.now().0;
         let pattern = pattern_of(reason);
-        let is_useful = self.0.findings.lock().rejections.add(pattern, 1, at).wants_example(at);
-        if !is_useful || self.0.rate.load(Relaxed) == 0 {
+        let is_useful = self.probe.findings.lock().rejections.add(pattern, 1, at).wants_example(at);
+        if !is_useful || self.probe.rate.load(Relaxed) == 0 {
             return;
         }
 
@@ -119,7 +152,7 @@ impl RejectionLog {
             origin: origin(),
             record: record.map(text_of_bytes),
         };
-        self.0.findings.lock().rejections.add(pattern_of(reason), 0, at).add_example(example);
+        self.probe.findings.lock().rejections.add(pattern_of(reason), 0, at).add_example(example);
     }
 }
 
@@ -133,7 +166,7 @@ mod tests {
         let worker = Probes::new([0], 1);
         let master = Probes::new([0], 1);
         let tap = RecordTap::new(worker.of(0), 3);
-        let log = RejectionLog(worker.of(0));
+        let log = RejectionLog::new(worker.of(0));
         let run_second = || {
             worker.begin_second();
             (0..1000).for_each(|number| tap.offer(&number));

@@ -218,6 +218,7 @@ where
         let answer = match self.calls.try_now(|| (self.call)(record.clone(), 1)) {
             Ok(Ok(result)) if self.queue.is_empty() || self.leaves_at_once() => {
                 self.accounts.emitted += 1;
+                self.letters.accept();
                 return Ok(Some(result));
             }
             answer => answer,
@@ -288,6 +289,7 @@ where
         let reason = match result {
             Ok(result) => {
                 pending.result = Some(result);
+                self.letters.accept();
                 let now = self.now();
                 if let Some(stage) = &mut self.stage {
                     stage.latency = since.until(now);

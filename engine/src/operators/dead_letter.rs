@@ -86,16 +86,23 @@ impl<T: 'static> DeadLetterOutput<T> {
         self.origin.keep()
     }
 
+    /// Counts a record that has a result.
+    #[inline(always)]
+    pub(crate) fn accept(&mut self) {
+        self.log.accept(1);
+    }
+
     /// Gives a record up.
     #[cold]
     pub(crate) fn add(
-        &self,
+        &mut self,
         record: T,
         timestamp: Timestamp,
         origin: Option<String>,
         (reason, attempts): (String, u32),
     ) {
         self.stats.dead_letters.fetch_add(1, Relaxed);
+        self.log.end_run();
         self.log.add(&reason, None, || origin.clone());
 
         let letter = DeadLetter {

@@ -49,7 +49,10 @@ where
         // The function consumes the value, and a dead letter would need it.
         let record = value.clone();
         let reason = match catch(|| Ok((self.function)(value))) {
-            Ok(Ok(mapped)) => return out.collect(at, mapped),
+            Ok(Ok(mapped)) => {
+                self.letters.accept();
+                return out.collect(at, mapped);
+            }
             Ok(Err(error)) => error.to_string(),
             Err(panic) => panic.message().to_owned(),
         };

@@ -85,6 +85,8 @@ pub struct Calc {
     pub begins_at_once: bool,
     has_watermark: bool,
     pub rejects: Rejects,
+    /// The latest failure was that of a filter.
+    fails_in_filter: bool,
     /// The rows that have failed and may yet be taken back, by their text; `None` if each failure counts.
     doubtful: Option<Held<String, Vec<Failure>>>,
     /// The changes whose rows are in `rows`. A row's number is twice its change's index, plus 1 for a new version.
@@ -119,6 +121,7 @@ impl Calc {
             begins_at_once: false,
             has_watermark: false,
             rejects: Rejects::default(),
+            fails_in_filter: false,
             doubtful: None,
             changes: Vec::new(),
             rows: Vec::new(),
@@ -141,7 +144,17 @@ impl Calc {
     fn compute(&mut self, out: &mut impl Collector<RowChange>) -> Result {
         // A target may have an old version of which nobody knows whether it has passed the filters.
         let keeps: fn(usize) -> bool = if self.is_last { is_old_version } else { |_| false };
-        for failure in self.program.run_keeping(&mut self.rows, keeps) {
+        let gathered = self.rows.len();
+        let failures = self.program.run_keeping(&mut self.rows, keeps);
+        if let Some(latest) = failures.last() {
+            self.fails_in_filter = !latest.is_past_filters;
+            self.rejects.log.end_run();
+        }
+        // A row that a filter drops says nothing about the expressions after it.
+        if self.fails_in_filter {
+            self.rejects.log.accept((gathered - self.rows.len() - failures.len()) as u64);
+        }
+        for failure in failures {
             self.handle_failure(failure)?;
         }
 
@@ -195,7 +208,7 @@ impl Calc {
 
     #[inline]
     fn emit(
-        &self,
+        &mut self,
         mut at: Timestamp,
         mut change: RowChange,
         out: &mut impl Collector<RowChange>,
@@ -212,6 +225,7 @@ impl Calc {
             }
         }
         self.check_required(&mut change)?;
+        self.rejects.log.accept(change.after.is_some().into());
         if self.changes_nothing(&change) {
             return Ok(());
         }
@@ -240,14 +254,14 @@ impl Calc {
     }
 
     /// Removes the versions that lack a required value, and rejects a new one.
-    fn check_required(&self, change: &mut RowChange) -> Result {
-        for (column, name) in &self.required {
-            change.before.take_if(|row| row[*column].is_null());
-            if change.after.as_ref().is_some_and(|row| row[*column].is_missing()) {
-                self.reject(change, format!("the column '{name}' can't be NULL"))?;
-            }
+    fn check_required(&mut self, change: &mut RowChange) -> Result {
+        change.before.take_if(|row| self.required.iter().any(|(column, _)| row[*column].is_null()));
+
+        let Some(row) = &change.after else { return Ok(()) };
+        match self.required.iter().find(|(column, _)| row[*column].is_missing()) {
+            Some((_, name)) => self.reject(change, format!("the column '{name}' can't be NULL")),
+            None => Ok(()),
         }
-        Ok(())
     }
 
     #[inline]
@@ -262,8 +276,9 @@ impl Calc {
     }
 
     #[cold]
-    fn reject(&self, change: &mut RowChange, reason: String) -> Result {
+    fn reject(&mut self, change: &mut RowChange, reason: String) -> Result {
         let row = change.after.take().unwrap_or_default();
+        self.rejects.log.end_run();
         self.rejects.add(Failure::new(0, &row, &self.columns, reason), change.origin.as_ref())
     }
 }

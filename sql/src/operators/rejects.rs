@@ -16,7 +16,7 @@ pub struct Rejects {
     pub output: Option<SideOutput<RejectedRow>>,
     buffer: SideBuffer<RejectedRow>,
     stats: Arc<SubtaskStats>,
-    log: RejectionLog,
+    pub log: RejectionLog,
     operator: String,
 }
 

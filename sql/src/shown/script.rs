@@ -2,19 +2,20 @@
 
 use crate::options::{Setting, has_literal_secret};
 use regex::{Captures, Regex};
-
-const HIDDEN: &str = "'******'";
+use tidegate::actors::cluster_client::secrets::{HIDDEN, hide_in_script};
 
 /// Hides the values of the options that the parser has found, and of those in comments.
 pub fn without_secrets(text: &str, secrets: &[Setting]) -> String {
     let option = Regex::new(r"('([\w.-]+)'\s*=\s*)'((?:[^']|'')*)'").expect("it is valid");
     let hidden = option.replace_all(text, |found: &Captures<'_>| {
         let is_secret = has_literal_secret(&found[2], &found[3]);
-        if is_secret { format!("{}{HIDDEN}", &found[1]) } else { found[0].to_owned() }
+        if is_secret { format!("{}'{HIDDEN}'", &found[1]) } else { found[0].to_owned() }
     });
 
     let literals = secrets.iter().map(|secret| format!("'{}'", secret.value.replace('\'', "''")));
-    literals.fold(hidden.into_owned(), |text, literal| text.replace(&literal, HIDDEN))
+    literals.fold(hide_in_script(&hidden), |text, literal| {
+        text.replace(&literal, &format!("'{HIDDEN}'"))
+    })
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ use serde::de::DeserializeOwned;
 use tidegate::{Error, Result};
 use tidegate_engine::checkpoint::codec::decode_from;
 use tidegate_engine::job::StateView;
+use tidegate_engine::time::Timestamp;
 
 /// The start and the end of a session in the engine's state, its timer, whether it has fired, and its content.
 type Session = (i64, i64, i64, bool, Vec<Accumulator>);
@@ -114,16 +115,17 @@ impl StateTable {
             }
             Content::Join => {
                 let sides = content::<Sides>(bytes)?.unwrap_or_default();
-                let [left, right] = sides.map(|side| side.into_iter().map(|stored| stored.row));
+                let [left, right] =
+                    sides.map(|side| side.into_iter().map(|stored| (None, stored.row)));
                 join_rows(left, right, places)
             }
             Content::AsOf => {
                 let History { waiting, versions } = content(bytes)?.unwrap_or_default();
-                join_rows(
-                    waiting.into_values().flatten(),
-                    versions.into_iter().filter_map(|(_, row)| row),
-                    places,
-                )
+                let left = waiting
+                    .into_iter()
+                    .flat_map(|(time, rows)| rows.into_iter().map(move |row| (Some(time), row)));
+                let right = versions.into_iter().filter_map(|(time, row)| Some((Some(time), row?)));
+                join_rows(left, right, places)
             }
         })
     }
@@ -159,7 +161,12 @@ impl StateView for StateTable {
                 "could not read the key '{typed:.100}': {reason}; write the values of ({columns})"
             ))
         };
-        let parts: Vec<_> = typed.splitn(self.keys.len(), ',').collect();
+        let mut is_quoted = false;
+        let separates = |character| {
+            is_quoted ^= character == '\'';
+            character == ',' && !is_quoted
+        };
+        let parts: Vec<_> = typed.splitn(self.keys.len(), separates).collect();
         if parts.len() < self.keys.len() {
             return Err(invalid("it has too few values"));
         }
@@ -212,15 +219,22 @@ fn join_columns(inputs: &[Flow; 2], slots: &[Slots; 2]) -> Vec<FieldRef> {
 
 /// Returns the rows of both sides. Each leaves the columns of the other side empty.
 fn join_rows(
-    left: impl Iterator<Item = Row>,
-    right: impl Iterator<Item = Row>,
+    left: impl Iterator<Item = (Option<Timestamp>, Row)>,
+    right: impl Iterator<Item = (Option<Timestamp>, Row)>,
     places: [&[usize]; 2],
 ) -> Vec<Vec<Value>> {
-    let texts = |text: &str, count: usize| vec![Value::Text(text.into()); count];
-    let left = left
-        .map(|row| [texts("left", 1), load(&row, places[0]), texts("", places[1].len())].concat());
-    let right = right
-        .map(|row| [texts("right", 1), texts("", places[0].len()), load(&row, places[1])].concat());
+    let blanks = |input: usize| vec![Value::Text("".into()); places[input].len()];
+    let label = |side: &str, time: Option<Timestamp>| match time {
+        Some(time) if time != Timestamp::MIN => {
+            vec![Value::Text(format!("{side}, of {time}").into())]
+        }
+        _ => vec![Value::Text(side.into())],
+    };
+
+    let left =
+        left.map(|(time, row)| [label("left", time), load(&row, places[0]), blanks(1)].concat());
+    let right =
+        right.map(|(time, row)| [label("right", time), blanks(0), load(&row, places[1])].concat());
     left.chain(right).collect()
 }
 

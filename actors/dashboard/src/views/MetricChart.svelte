@@ -17,6 +17,7 @@
   const MAX_CURVES = 2 * COLORS.length;
   // Workers report once a second, so a rate between two neighbours would jump.
   const RATE_POINTS = 5;
+  const MIN_RATE_MS = 2500;
 
   let points = $state.raw(/** @type {{ at: number, series: Metric['series'] }[]} */ ([]));
   let choice = $state(/** @type {'rate' | keyof Spread} */ (untrack(() => (metric?.is_total ? 'rate' : 'max'))));
@@ -37,7 +38,7 @@
     const before = points.slice(Math.max(0, index - RATE_POINTS), index).find((point) => point.series[labels]) ?? now;
     const rate = (1000 * (now.series[labels]?.sum - before.series[labels]?.sum)) / (now.at - before.at);
     // A restart sets totals back.
-    return Number.isFinite(rate) && rate >= 0 ? rate : null;
+    return Number.isFinite(rate) && rate >= 0 && now.at - before.at > MIN_RATE_MS ? rate : null;
   }
 
   const all = $derived(Object.entries(metric?.series ?? {}).toSorted(([, one], [, other]) => other.max - one.max));

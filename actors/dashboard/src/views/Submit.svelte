@@ -1,6 +1,6 @@
 <script module>
   // The draft outlasts a look at another view.
-  const draft = $state({ kind: 'script', script: '', options: '', showsRecords: false });
+  const draft = $state({ kind: 'script', script: '', options: '', folder: '', showsRecords: false });
 </script>
 
 <script>
@@ -37,7 +37,7 @@
   async function sendScript(action) {
     const given = variablesIn(draft.script).filter((name) => values[name]);
     const variables = Object.fromEntries(given.map((name) => [name, values[name]]));
-    checked = await send('sql', { action, script: draft.script, arguments: options(), variables });
+    checked = await send('sql', { action, script: draft.script, arguments: options(), variables, folder: draft.folder || null });
     if (checked?.job && checked.warnings.length === 0) open(checked.job);
   }
 
@@ -51,7 +51,7 @@
     }
 
     const id = newId();
-    await send(`jobs/${id}/submit`, { artifact: program, arguments: given });
+    await send(`jobs/${id}/submit`, { artifact: program, arguments: given, folder: draft.folder });
     open(id);
   }
 
@@ -104,6 +104,10 @@
   <label class="field">
     Options
     <input name="options" bind:value={draft.options} autocomplete="off" spellcheck="false" placeholder="--parallelism 2 --checkpoint-dir /shared/checkpoints" />
+  </label>
+  <label class="field">
+    Folder on the TaskManagers at which relative paths start
+    <input name="folder" bind:value={draft.folder} spellcheck="false" placeholder="The leader's working directory" />
   </label>
   <label><input type="checkbox" name="records" bind:checked={draft.showsRecords} /> Show its records and state to all who may read</label>
 

@@ -2,7 +2,7 @@
 
 use super::orders::{Orders, check_id, find};
 use super::routes::JobSummary;
-use super::secrets::{HIDDEN, hide_in_arguments, hide_in_text, is_secret};
+use super::secrets::{hide_in_arguments, hide_in_text};
 use super::start::add_job;
 use crate::jobmanager::http::{Answer, Entry, Permission, routes};
 use crate::jobmanager::scheduler::{GetTimeline, TimelinePoint};
@@ -13,6 +13,7 @@ use actix_web::web::{Data, Path, Query, ReqData};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use tidegate_actors::cluster_client::secrets::{HIDDEN, is_secret};
 use tidegate_actors::cluster_client::{JobSpec, SETTINGS_VARIABLE};
 use tidegate_actors::journal::JobRestart;
 use tidegate_actors::runner::random_id;

@@ -1,29 +1,6 @@
 //! Hides secrets in the arguments and settings of jobs, which everybody with the role `read` sees.
 
-/// Parts of the names of options and settings whose values are secret.
-const SECRET_NAMES: [&str; 12] = [
-    "password",
-    "passwd",
-    "passphrase",
-    "secret",
-    "token",
-    "credential",
-    "apikey",
-    "api-key",
-    "access-key",
-    "private-key",
-    "basic-auth",
-    "jaas",
-];
-
-/// The text that users see instead of a secret.
-pub(super) const HIDDEN: &str = "******";
-
-/// Returns `true` if the value of an option or setting with this name is secret.
-pub(super) fn is_secret(name: &str) -> bool {
-    let name = name.to_lowercase().replace('_', "-");
-    SECRET_NAMES.iter().any(|part| name.contains(part))
-}
+use tidegate_actors::cluster_client::secrets::{HIDDEN, hide_in_script, is_secret};
 
 /// Returns the arguments of a program without secrets.
 pub(super) fn hide_in_arguments(arguments: &[String]) -> Vec<String> {
@@ -39,20 +16,6 @@ pub(super) fn hide_in_arguments(arguments: &[String]) -> Vec<String> {
             if is_hidden { HIDDEN.to_owned() } else { hide_in_text(&hide_in_script(argument)) }
         })
         .collect()
-}
-
-/// Hides the secrets in options of SQL, as in `'password' = 'x'`. A job refuses them, but not within a comment.
-fn hide_in_script(text: &str) -> String {
-    let hide = |line: &str| {
-        let pieces: Vec<_> = line.split('\'').collect();
-        let names_secret =
-            |at: &[&str]| is_secret(at[0]) && at[1].trim() == "=" && !at[2].starts_with("${");
-        match pieces.windows(3).skip(1).position(names_secret) {
-            Some(index) => format!("{}'{HIDDEN}'", pieces[..index + 3].join("'")),
-            None => line.to_owned(),
-        }
-    };
-    text.split('\n').map(hide).collect::<Vec<_>>().join("\n")
 }
 
 /// Returns a text without the passwords of URLs, and without the secrets in pairs such as `password=..`.
@@ -119,10 +82,6 @@ mod tests {
             ("--conf=password=x --token=a,b", "--conf=password=****** --token=******"),
             ("--quiet-token -password x", "--quiet-token ****** ******"),
             ("--db=postgres://ann:mysecret=@db", "--db=postgres://ann:******@db"),
-            (
-                "'a.password'\t=\t'o''x',\n'token'\t='${T}'",
-                "'a.password'\t=\t'******'\n'token'\t='${T}'",
-            ),
             ("--password -abc", "--password ******"),
             ("--quiet-token --fast x", "--quiet-token --fast x"),
             (

@@ -39,6 +39,9 @@ pub(super) async fn complete(
     {
         spec.artifact = uploaded.artifact;
     }
+    if spec.folder.is_empty() && !has_size {
+        spec.folder = default_folder(upgraded);
+    }
     check_script(cluster, programs, caller, spec).await?;
 
     fetch_if_missing(cluster, programs, &spec.artifact).await;
@@ -62,6 +65,14 @@ pub(super) async fn complete(
         keep_name(spec, upgraded);
     }
     Ok(())
+}
+
+/// Without a folder, each run of a job would work in that of its own log, and miss the checkpoints of the one before.
+pub(super) fn default_folder(upgraded: Option<&JobSpec>) -> String {
+    match upgraded {
+        Some(job) => job.folder.clone(),
+        None => std::env::current_dir().unwrap_or_default().display().to_string(),
+    }
 }
 
 /// Sinks may know a job by its name, so an upgrade keeps that.

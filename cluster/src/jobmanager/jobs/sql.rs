@@ -4,7 +4,7 @@ use super::logs::Logs;
 use super::orders::{Orders, check_id, find};
 use super::plans::{fit_to_plan, run_for_plan};
 use super::scripts::{may_start_sql, script_refused};
-use super::specs::{check_environment, keep_name, set_variable};
+use super::specs::{check_environment, default_folder, keep_name, set_variable};
 use super::start::add_job;
 use super::upgrade::start_upgrade;
 use crate::jobmanager::http::{Answer, Entry, Failure, Permission, routes};
@@ -48,7 +48,7 @@ struct SqlRequest {
     /// The values of `${NAME}` in the script, which no route shows. An upgrade keeps the others.
     #[serde(default)]
     variables: BTreeMap<String, String>,
-    /// The folder on the TaskManagers at which relative paths start.
+    /// The folder on the TaskManagers at which relative paths start. By default, it is the leader's working directory.
     folder: Option<String>,
     /// Drops the state of steps that the script doesn't have.
     #[serde(default)]
@@ -142,7 +142,10 @@ impl SqlRequest {
             artifact,
             arguments,
             environment: upgraded.environment.clone(),
-            folder: self.folder.as_ref().unwrap_or(&upgraded.folder).clone(),
+            folder: self
+                .folder
+                .clone()
+                .unwrap_or_else(|| default_folder(self.job.is_some().then_some(upgraded))),
             ..JobSpec::default()
         };
         for (name, value) in self.variables.clone() {

@@ -8,7 +8,6 @@ use crate::tables::Table;
 use crate::tables::format::Format;
 use arrow::datatypes::DataType;
 use csv::StringRecord;
-use std::path::Path;
 use tidegate::prelude::*;
 use tidegate_connectors::files::{self, format::Bad};
 
@@ -121,13 +120,16 @@ pub(super) fn infer(path: &str, format: &mut Format) -> PlanResult<Inferred> {
     if *delimiter != b',' && !is_declared && files.iter().all(|(other, _)| other == delimiter) {
         format.delimiter = Some(*delimiter);
     }
-    let is_one_file =
-        lines.len() == 1 && (lines[0].len() < SAMPLE_ROWS || Path::new(path).is_file());
-    // Columns without a name can only be told apart by their position, which may differ from file to file.
-    if header.iter().filter(|name| name.trim().is_empty()).count() > 1 && is_one_file {
+    if needs_positions(records) {
+        let start = above_header(&lines[0]);
+        if lines.iter().any(|file| file.get(start) != lines[0].get(start)) {
+            refuse!(
+                "the files at {path} have columns without a name, and different headers; name all columns"
+            );
+        }
         format.delimiter = Some(*delimiter);
         format.has_header = Some(false);
-        format.skipped_lines = 1 + above_header(&lines[0]) as u64;
+        format.skipped_lines = 1 + start as u64;
     }
 
     let mut columns = Vec::new();
@@ -152,6 +154,18 @@ pub(super) fn infer(path: &str, format: &mut Format) -> PlanResult<Inferred> {
         inferred.doubts.push((None, doubt));
     }
     Ok(inferred)
+}
+
+/// Returns `true` if values are in columns that only their position tells apart. A spreadsheet's empty columns don't count,
+/// because another file may have its named ones in another order.
+fn needs_positions(records: &[StringRecord]) -> bool {
+    let is_blank = |record: &StringRecord, position: usize| {
+        record.get(position).is_none_or(|cell| cell.trim().is_empty())
+    };
+    let unnamed: Vec<_> =
+        (0..records[0].len()).filter(|position| is_blank(&records[0], *position)).collect();
+    unnamed.len() > 1
+        && records.iter().any(|record| unnamed.iter().any(|position| !is_blank(record, *position)))
 }
 
 /// A column with its sampled cells.
@@ -179,13 +193,16 @@ fn places_of(
     header: &StringRecord,
     columns: &mut Vec<Sampled<'_>>,
 ) -> PlanResult<Vec<usize>> {
-    let is_first = columns.is_empty();
+    // In a later file, a repeated name matters only if an earlier one has it, too.
+    let earlier: Vec<_> = columns.iter().map(|column| column.name.clone()).collect();
+    let matters = |name: &str| earlier.is_empty() || earlier.iter().any(|known| known == name);
+
     let mut places = Vec::new();
     for (position, name) in header.iter().map(str::trim).enumerate() {
         let is_repeated = header.iter().take(position).any(|earlier| earlier.trim() == name);
         let name = match name {
             "" if is_repeated => format!("column{}", position + 1),
-            _ if is_repeated && is_first => refuse!(
+            _ if is_repeated && matters(name) => refuse!(
                 "{path} has two columns named '{name}'; rename one, or declare the table with CREATE TABLE"
             ),
             _ => name.to_owned(),
