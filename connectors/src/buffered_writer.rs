@@ -44,7 +44,7 @@ pub trait FillBuffer<T, I = u8>: 'static {
 pub struct ThreadBuffer<I = u8> {
     pub(crate) items: Vec<I>,
     pub(crate) thread: WriterThread<I>,
-    tap: RecordTap,
+    pub(crate) tap: RecordTap,
 }
 
 impl ThreadBuffer {
@@ -53,11 +53,7 @@ impl ThreadBuffer {
     pub(crate) fn append<R>(&mut self, encode: impl FnOnce(&mut Vec<u8>) -> R) -> R {
         let start = self.items.len();
         let result = encode(&mut self.items);
-
-        // A format that gathers blocks appends nothing for most records.
-        if self.items.len() > start {
-            self.tap.offer_bytes(&self.items[start..]);
-        }
+        self.tap.offer_bytes(&self.items[start..]);
         result
     }
 }

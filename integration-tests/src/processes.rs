@@ -154,10 +154,12 @@ pub struct Ended {
 }
 
 impl Ended {
-    /// Returns the lines on stderr, except for the progress that a job shows when the machine is busy.
+    /// Returns the lines on stderr, except for the progress and the verdict that a job shows when the machine is busy.
     fn messages(&self) -> impl Iterator<Item = &str> {
         let is_progress = |line: &str| line.contains("  read ") && line.contains("  written ");
-        self.stderr.trim_end().lines().filter(move |line| !is_progress(line))
+        let is_verdict =
+            |line: &str| line.starts_with("warning: ") && line.contains("% of its records,");
+        self.stderr.trim_end().lines().filter(move |line| !is_progress(line) && !is_verdict(line))
     }
 
     /// That it ended well; returns what it printed.

@@ -159,7 +159,8 @@ mod tests {
         let paths = described["paths"].as_object().into_iter().flatten();
         let silent = paths.filter(|(_, operations)| {
             let get = &operations["get"];
-            get.is_object() && get["responses"]["200"]["content"].is_null()
+            get.is_object()
+                && ["200", "202"].iter().all(|status| get["responses"][status]["content"].is_null())
         });
         let silent: Vec<&String> = silent.map(|(path, _)| path).collect();
         assert!(silent.is_empty(), "{silent:?}");

@@ -23,6 +23,7 @@ pub(super) use split::Dialect;
 
 use tidegate_engine::checkpoint::StateParameters;
 use tidegate_engine::error::Result;
+use tidegate_engine::observe::RecordTap;
 
 /// The rule that separates records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -180,12 +181,26 @@ pub trait Encode<T>: Clone + Send + Sync + 'static {
     /// Appends one record with its newline.
     fn encode(&mut self, value: &T, out: &mut Vec<u8>) -> Result<(), String>;
 
+    /// Returns a record as the dashboard shows it, if the bytes that [`Encode::encode`] appends are not readable.
+    fn sample_text(&self, _value: &T) -> Option<String> {
+        None
+    }
+
     /// Appends the records that the encoding has held back: at each checkpoint, and before [`Encode::end`].
     fn flush_records(&mut self, _out: &mut Vec<u8>) {}
 
     /// Appends the last bytes of a file, such as a footer. For partitions and buckets, it is called on a clone at each
     /// checkpoint, because a recovery may end the file there.
     fn end(&mut self, _out: &mut Vec<u8>) {}
+}
+
+/// Offers the dashboard a record for which `encode` has appended these bytes.
+#[inline]
+pub(crate) fn offer_encoded<T>(tap: &RecordTap, encode: &impl Encode<T>, record: &T, bytes: &[u8]) {
+    if tap.is_wanted() {
+        let text = encode.sample_text(record);
+        tap.show(text.as_ref().map_or(bytes, String::as_bytes), None);
+    }
 }
 
 /// Returns the bytes as text, or the reason why they are not text.

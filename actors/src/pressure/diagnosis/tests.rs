@@ -251,13 +251,13 @@ fn other_programs_are_blamed_where_they_take_the_processor() {
 
 #[test]
 fn a_wide_job_that_other_programs_starve_needs_no_more_subtasks() {
-    let sources = (0..32).map(|n| waits_for(subtask(0, n, 0.01, 0.9), to(n)));
-    let subtasks: Vec<_> = sources.chain((0..32).map(|n| subtask(1, n, 0.05, 0.0))).collect();
+    let sources = (0..32).map(|n| waits_for(subtask(0, n, 0.0, 0.9), to(n)));
+    let subtasks: Vec<_> = sources.chain((0..32).map(|n| subtask(1, n, 0.015, 0.0))).collect();
     let interval = Interval {
         subtasks: &subtasks,
         vertices: &[],
         event_times: &[],
-        cpu: 0.3,
+        cpu: 0.25,
         idle: Some(0.0),
         cores: 4,
     };

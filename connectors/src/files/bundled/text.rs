@@ -7,6 +7,7 @@ use crate::bundle::{
     Contents, Gather, Pack, Partitions, Piece, Rows, SEGMENT_BYTES, SegmentBuilder,
 };
 use crate::files::Encode;
+use crate::files::format::offer_encoded;
 use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::sync::Arc;
@@ -89,9 +90,7 @@ impl<T, E: Encode<T>, P: Partitioner<T>> Gather<T> for TextRows<E, P> {
         file.has_new_records = true;
 
         let added = file.bytes.len() - before;
-        if added > 0 {
-            self.tap.offer_bytes(&file.bytes[before..]);
-        }
+        offer_encoded(&self.tap, &file.encode, &record, &file.bytes[before..]);
         partitions.grow(partition, 1, added as u64);
         self.bytes += added;
         Ok(self.bytes >= SEGMENT_BYTES)

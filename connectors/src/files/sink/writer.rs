@@ -1,7 +1,7 @@
 //! Encodes records for the current part file, and decides when to begin a new one.
 
 use crate::buffered_writer::{BufferedWriter, FillBuffer, ThreadBuffer};
-use crate::files::format::Encode;
+use crate::files::format::{Encode, offer_encoded};
 use crate::files::staged::SingleFileState;
 use std::time::Duration;
 use tidegate_engine::clock::Clock;
@@ -121,9 +121,10 @@ impl<T: 'static, E: Encode<T>> FillBuffer<T> for RollingEncoder<E> {
         };
 
         let before = buffer.items.len();
-        buffer
-            .append(|bytes| self.encode.encode(&record, bytes))
+        self.encode
+            .encode(&record, &mut buffer.items)
             .map_err(|reason| Error::user(format_args!("a record can't be written: {reason}")))?;
+        offer_encoded(&buffer.tap, &self.encode, &record, &buffer.items[before..]);
         current.bytes += (buffer.items.len() - before) as u64;
         current.records += 1;
 

@@ -117,6 +117,8 @@ pub(crate) enum Event {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Extent {
     read: Arc<AtomicU64>,
+    /// The bytes of followed files that wait for the thread; 0 while it keeps up.
+    waiting: Arc<AtomicU64>,
     /// The size of all files; `None` if files are followed, or for pipes and devices.
     size: Option<u64>,
 }
@@ -128,12 +130,17 @@ impl Extent {
         } else {
             None
         };
-        Extent { read: Arc::default(), size }
+        Extent { read: Arc::default(), waiting: Arc::default(), size }
     }
 
     /// Returns `true` if the files are read once, and can be read again.
     pub(crate) fn is_known(&self) -> bool {
         self.size.is_some()
+    }
+
+    /// Returns the bytes of followed files that the thread had not reached at its last scan, if it is behind.
+    pub(crate) fn waiting_bytes(&self) -> Option<u64> {
+        Some(self.waiting.load(Relaxed)).filter(|bytes| *bytes > 0)
     }
 
     /// Returns the number of bytes read and the size of all files.
@@ -182,6 +189,7 @@ impl Fetcher {
         let extent = Extent::new(&work);
         let thread = Thread {
             read: extent.read.clone(),
+            waiting: extent.waiting.clone(),
             events: events_in,
             emptied: emptied_out,
             is_awaited: is_awaited.clone(),
@@ -251,6 +259,7 @@ impl Drop for Fetcher {
 
 /// The reading thread.
 pub(crate) struct Thread {
+    pub(super) waiting: Arc<AtomicU64>,
     read: Arc<AtomicU64>,
     events: Sender<Event>,
     emptied: Receiver<Vec<u8>>,

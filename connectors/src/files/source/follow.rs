@@ -18,6 +18,7 @@ use crate::files::read_positions::{self, ReadPosition};
 use followed::{Arrival, Followed};
 use search::Search;
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use tidegate_engine::error::{Error, Result};
 
@@ -147,6 +148,13 @@ impl<'a> Follower<'a> {
         let mut is_behind = true;
         loop {
             let round = self.scan().and_then(|()| self.read()).and_then(|caught_up| {
+                let waiting = if caught_up {
+                    0
+                } else {
+                    self.known.values().map(Followed::unread_bytes).sum()
+                };
+                self.thread.waiting.store(waiting, Relaxed);
+
                 if caught_up {
                     Ok(self.thread.pause(self.follow.every, &mut is_behind)?)
                 } else {

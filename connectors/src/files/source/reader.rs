@@ -34,6 +34,8 @@ pub struct FileReader<F> {
     fetcher: Option<Fetcher>,
     bad: BadRecords,
     tap: RecordTap,
+    /// The mean length of the lines in the latest block, while followed files wait.
+    line_bytes: u64,
     progress: ReadPositions,
     extent: Extent,
     block: Option<Block>,
@@ -73,6 +75,7 @@ impl<F: Format> FileReader<F> {
             resumed: progress.resumed(),
             progress,
             extent,
+            line_bytes: 0,
             block: None,
             mark: None,
             origin,
@@ -138,6 +141,12 @@ impl<F: Format> FileReader<F> {
                     self.format
                         .begin(&block.mark.header)
                         .map_err(|why| unusable(&why, block.mark.form))?;
+                }
+
+                if self.extent.waiting_bytes().is_some() {
+                    let bytes = &block.bytes[block.start..block.end];
+                    self.line_bytes =
+                        (bytes.len() / memchr::memchr_iter(b'\n', bytes).count().max(1)) as u64;
                 }
 
                 let has_quotes =
@@ -402,7 +411,9 @@ impl<F: Format> SourceReader for FileReader<F> {
     }
 
     fn pending(&self) -> Option<u64> {
-        self.progress.pending()
+        self.progress
+            .pending()
+            .or_else(|| self.extent.waiting_bytes()?.checked_div(self.line_bytes))
     }
 
     fn has_caught_up(&self) -> bool {

@@ -14,6 +14,7 @@ use serde::de::DeserializeOwned;
 use std::io::{self, BufReader, Read, Write};
 use std::marker::PhantomData;
 use tidegate_engine::error::Result;
+use tidegate_engine::observe::text_of;
 
 const MAGIC: &[u8; 4] = b"Obj\x01";
 
@@ -202,6 +203,10 @@ impl<T> Clone for AvroFileOut<T> {
 }
 
 impl<T: Serialize + DeserializeOwned + 'static> Encode<T> for AvroFileOut<T> {
+    fn sample_text(&self, value: &T) -> Option<String> {
+        Some(text_of(value))
+    }
+
     fn begin_attempt(&self) -> Result<Vec<u8>> {
         self.format.begin(&FormatContext::default())
     }

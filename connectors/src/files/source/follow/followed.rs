@@ -92,6 +92,14 @@ struct Cut {
 }
 
 impl Followed {
+    /// Returns the bytes after the read position. A compressed file counts whole until its end.
+    pub(super) fn unread_bytes(&self) -> u64 {
+        let Some(stamp) = self.stamp.filter(|_| self.has_changed) else { return 0 };
+        let of_open_file = self.file.as_ref().map(OpenFile::read_position);
+        let position = of_open_file.as_ref().or(self.split.at.as_ref());
+        stamp.length.saturating_sub(position.map_or(0, |position| position.plain_offset()))
+    }
+
     /// Creates a file that an earlier attempt knew, or that was `found` just now.
     pub(super) fn new(split: Split, found: Option<&Arrival>) -> Self {
         Followed {

@@ -1,0 +1,57 @@
+"""Each connector shows its records on the dashboard, and a followed folder its backlog."""
+
+import json
+import re
+import subprocess
+import urllib.request
+from typing import Any
+
+from engines import files, folder, run, wait_until
+from test_changes import PAIRS, UPSERTS, WithTables, postgres
+
+FOLLOWED = ", 'source.monitor-interval' = '50 ms'"
+
+
+class Samples(WithTables):
+    def ask(self, job: subprocess.Popen[str], path: str) -> Any:
+        self.wait_for_line(job, "/\n")
+        address = re.findall(r"dashboard: (\S+)", self.log.read_text())[0]
+        with urllib.request.urlopen(f"{address}tidegate/v1/jobs/current{path}") as answer:
+            return json.load(answer)
+
+    def test_a_row_is_seen_at_each_source_and_sink(self) -> None:
+        table = self.database(PAIRS)
+        script = self.topic("topic_in", PAIRS, UPSERTS) + self.topic("topic_out", PAIRS, UPSERTS)
+        script += f"CREATE TABLE db_out ({PAIRS}) {postgres('jdbc', table)}"
+        script += f"CREATE TABLE db_in ({PAIRS}) {postgres('postgres-cdc', table)}"
+        script += "INSERT INTO db_out SELECT * FROM topic_in; INSERT INTO topic_out SELECT * FROM db_in;"
+        self.upsert("topic_in", (1, 4242))
+
+        formats = ["csv", "json", "parquet", "avro"]
+        for name in formats:
+            source, sink = (f"CREATE TABLE {name}_{end} (v STRING) {files(folder(), name)}" for end in ("in", "out"))
+            run(f"{source} INSERT INTO {name}_in SELECT '4242'")
+            script += f"{source} {sink} INSERT INTO {name}_out SELECT * FROM {name}_in;"
+        unseen = {end for name in ["topic", "db", *formats] for end in (f"from {name}_in", f"into {name}_out")}
+
+        def has_seen_all() -> bool:
+            for vertex in self.ask(job, "")["plan"]["vertices"]:
+                for shown in self.ask(job, f"/vertices/{vertex['id']}/records"):
+                    if any("4242" in record["value"] for record in shown["records"] or []):
+                        unseen.discard(shown["operator"])
+            return not unseen
+
+        with self.running(script, "--show-records", "--metrics=0", "--parallelism=1") as job:
+            try:
+                wait_until(has_seen_all)
+            finally:
+                self.assertEqual(unseen, set())
+
+    def test_a_followed_folder_estimates_the_rows_that_wait(self) -> None:
+        place = folder()
+        for number in range(100, 300):
+            (place / str(number)).write_text(f"{number}\n" * 100)
+        script = f"CREATE TABLE a (v INT) {files(place, 'csv', FOLLOWED)} SELECT * FROM a WHERE v < 0"
+
+        with self.running(script, "--metrics=0", "--parallelism=1", "--source-rate=200") as job:
+            wait_until(lambda: any(10_000 < one.get("pending", 0) < 20_000 for one in self.ask(job, "/figures")["vertices"]))
