@@ -7,6 +7,7 @@ use crate::sync::Mutex;
 use serde::{Deserialize, Serialize};
 use std::any::Any;
 use std::fmt;
+use std::panic::RefUnwindSafe;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
@@ -77,7 +78,7 @@ pub struct SampledRecord {
 }
 
 /// Shows records whose type doesn't have the names of their fields, such as the rows of SQL.
-pub trait RecordView: fmt::Debug + Send + Sync {
+pub trait RecordView: fmt::Debug + Send + Sync + RefUnwindSafe {
     /// Returns a record as text; `None` if it has an unknown type.
     fn record(&self, record: &dyn Any) -> Option<String>;
 

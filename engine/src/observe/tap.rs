@@ -5,7 +5,6 @@ use super::rejections::{RejectedRecord, pattern_of};
 use super::text::{text_of, text_of_bytes};
 use crate::clock::Clock;
 use serde::Serialize;
-use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -39,10 +38,6 @@ pub struct RecordTap {
     probe: Arc<Probe>,
     subtask: u32,
 }
-
-// No user code runs under the probe's lock, so a panic leaves nothing half done.
-impl UnwindSafe for RecordTap {}
-impl RefUnwindSafe for RecordTap {}
 
 impl RecordTap {
     pub(crate) fn new(probe: Arc<Probe>, subtask: u32) -> Self {
