@@ -42,6 +42,8 @@ struct Culprit {
 struct Share {
     records: u64,
     rejected: u64,
+    /// The number of records of which it is a share.
+    judged: u64,
     share: f64,
 }
 
@@ -55,8 +57,13 @@ impl Share {
         let arrived = records - self.records;
         if arrived >= MIN_RECORDS {
             let share = rejected.saturating_sub(self.rejected) as f64 / arrived as f64;
-            *self = Share { records, rejected, share: share.min(1.0) };
+            *self = Share { records, rejected, judged: arrived, share: share.min(1.0) };
+        } else if arrived == 0 && self.judged > 0 && rejected > self.rejected {
+            // A service may refuse the last records long after its sink has taken them.
+            let late = rejected - std::mem::replace(&mut self.rejected, rejected);
+            self.share = (self.share + late as f64 / self.judged as f64).min(1.0);
         }
+
         if self.records == 0 && (1..=rejected).contains(&records) { 1.0 } else { self.share }
     }
 }
@@ -169,5 +176,6 @@ mod tests {
             [(0, 0), (2, 2), (3, 2), (1000, 2), (1100, 52), (1101, 52), (1200, 52), (20, 5)];
         let shares = counters.map(|(records, rejected)| share.update(records, rejected));
         assert_eq!(shares, [0.0, 1.0, 0.0, 0.002, 0.5, 0.5, 0.0, 0.25]);
+        assert_eq!(share.update(20, 15), 0.75, "answers that come later");
     }
 }

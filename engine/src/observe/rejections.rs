@@ -139,7 +139,9 @@ pub fn pattern_of(reason: &str) -> String {
 /// Returns `true` if the number after this text is no value of a record.
 fn keeps_number(before: &str) -> bool {
     let before_digits = before.trim_end_matches(|c: char| c.is_ascii_digit() || ", ".contains(c));
-    before.ends_with("status ") || before_digits.ends_with("DECIMAL(")
+    before.ends_with("status ")
+        || before.ends_with("answered ")
+        || before_digits.ends_with("DECIMAL(")
 }
 
 /// Returns the length of the quoted text at the start of `text`; all of it if the quote isn't closed.
@@ -173,6 +175,7 @@ mod tests {
             ("7 is no DECIMAL(8, 2), 7", "… is no DECIMAL(8, 2), …"),
             ("key 'n': 'Jones' car' isn't an INT", "key 'n': '…' isn't an INT"),
             ("key 'ann' not found", "key '…' not found"),
+            ("it answered 400", "it answered 400"),
             ("größe € '", "größe € '…'"),
         ] {
             assert_eq!(pattern_of(reason), pattern);
