@@ -13,6 +13,9 @@ use std::collections::VecDeque;
 use tidegate::operator::{Either, StateVisitor};
 use tidegate::prelude::*;
 
+/// The milliseconds by which a row may still change after it has expired: the step before sweeps only a few times in a second.
+const SWEEP_DELAY_MILLIS: i64 = 1_000;
+
 /// A join that stores the rows of both sides.
 #[derive(Clone)]
 pub struct Join {
@@ -21,7 +24,8 @@ pub struct Join {
     pub bounds: Option<Bounds>,
     /// `true` for a side whose rows ignore the time to live.
     pub never_expires: [bool; 2],
-    /// The results are summed or ranked, so an outer row whose partner has expired must not come a second time, without one.
+    /// Outer rows change, and the results are summed or ranked, so no pair may stay beside the next version of its row. A row that
+    /// has expired gets no new pairs, but it is kept until its partners have expired too, so that they can take the old ones back.
     pub counts_once: bool,
 }
 
@@ -63,6 +67,10 @@ impl Join {
         match self.bounds {
             Some(bounds) => Some(bounds.last_partner(side, time)),
             None if self.never_expires[side] => None,
+            None if self.counts_once => {
+                let last_partner = context.due(time)?.0.saturating_add(SWEEP_DELAY_MILLIS);
+                context.due(Timestamp(last_partner))
+            }
             None => context.due(time),
         }
     }
@@ -100,7 +108,6 @@ impl Join {
         sides: &mut Sides,
         side: Side,
         row: &[Value],
-        expired_partners: u64,
         context: &mut Context,
     ) -> Result {
         let mut own = Stored {
@@ -109,8 +116,12 @@ impl Join {
             row: self.slots[side].store(self.pairing.values(side, row)),
         };
         let mut pairs = self.candidates(side, &own, &sides[side.other()]);
+        if self.counts_once {
+            let expiry = |index: usize| context.due(sides[side.other()][index].time);
+            pairs.retain(|(index, _)| expiry(*index).is_none_or(|expiry| expiry > own.time));
+        }
         self.pairing.check(&mut pairs, &context.rejects)?;
-        own.partners = pairs.len() as u64 + expired_partners;
+        own.partners = pairs.len() as u64;
 
         for (index, pair) in pairs {
             let partner = &mut sides[side.other()][index];
@@ -139,17 +150,20 @@ impl Join {
         Ok(())
     }
 
-    /// Returns the number of the row's pairs that can't be taken back, because their other row has expired.
-    fn remove(&self, sides: &mut Sides, side: Side, row: &[Value], context: &mut Context) -> u64 {
+    fn remove(&self, sides: &mut Sides, side: Side, row: &[Value], context: &mut Context) {
         let rows = sides[side].iter().map(|stored| &stored.row).enumerate().rev();
         let found = self.slots[side].find(rows, self.pairing.values(side, row));
         // It is missing only if it has expired.
-        let Some(own) = found.and_then(|index| sides[side].remove(index)) else { return 0 };
+        let Some(own) = found.and_then(|index| sides[side].remove(index)) else { return };
 
         // A pair on which the condition fails has been reported when it was new.
         let mut pairs = self.candidates(side, &own, &sides[side.other()]);
         self.pairing.condition.run(&mut pairs);
-        let expired_partners = own.partners.saturating_sub(pairs.len() as u64);
+        if self.counts_once && pairs.len() as u64 > own.partners {
+            // The others were too far apart for a pair, by the time to live that applied then.
+            pairs.sort_by_key(|(index, _)| sides[side.other()][*index].time.0.abs_diff(own.time.0));
+            pairs.truncate(own.partners as usize);
+        }
 
         for (index, pair) in pairs {
             let partner = &mut sides[side.other()][index];
@@ -159,7 +173,6 @@ impl Join {
         if let Some(alone) = self.alone(side, &own) {
             context.emit(RowChange::delete(alone));
         }
-        expired_partners
     }
 
     fn schedule(&self, entry: &mut Timed<Sides>, context: &Context) {
@@ -211,11 +224,12 @@ impl Logic for Join {
         }
 
         let sides = entry.content.get_or_insert_default();
-        let expired = change.before.as_ref().map(|old| self.remove(sides, side, old, context));
-        let expired_partners = expired.filter(|_| self.counts_once).unwrap_or(0);
+        if let Some(old) = &change.before {
+            self.remove(sides, side, old, context);
+        }
         let deletions = context.results.len();
         if let Some(new) = &change.after {
-            self.insert(sides, side, new, expired_partners, context)?;
+            self.insert(sides, side, new, context)?;
         }
 
         if deletions > 0 {

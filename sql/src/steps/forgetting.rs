@@ -70,12 +70,12 @@ impl Planner<'_> {
         kept
     }
 
-    /// Returns `true` if a join whose outer rows change must leave out the updates of those whose partner has expired.
+    /// Returns `true` if a join whose outer rows change must be able to take back their pairs with expired partners.
     pub(super) fn counts_outer_rows_once(&mut self, kept: [bool; 2], demand: &Demand) -> bool {
-        let is_needed = kept != [true; 2] && self.outlasts(Lasting::AsResults, demand.counting());
+        let is_needed = kept == [false; 2] && self.outlasts(Lasting::AsResults, demand.counting());
         if is_needed {
-            let warning = "with 'table.exec.state.ttl', the changes of a row in an outer join no longer reach its pairs with \
-                           forgotten partners, nor the totals over them; if its key changes, it counts again beside those";
+            let warning = "with 'table.exec.state.ttl', a row that changes in an outer join loses its pairs with forgotten \
+                           partners, and so do the totals over them; this join keeps its rows for twice that time";
             position_or_push(&mut self.warnings, warning.to_owned());
         }
         is_needed

@@ -345,8 +345,9 @@ impl Planner<'_> {
         let node = match step.method {
             Method::Symmetric(bounds) => {
                 let never_expires = self.kept_sides(lasting, [left.lasting, right.lasting], demand);
-                let counts_once =
-                    has_outer_changes && self.counts_outer_rows_once(never_expires, demand);
+                let counts_once = has_outer_changes
+                    && step.timing.expires()
+                    && self.counts_outer_rows_once(never_expires, demand);
                 let join = Join { pairing, slots, bounds, never_expires, counts_once };
                 Node::Join(flows, Stateful::new(join, step.timing, parameters))
             }

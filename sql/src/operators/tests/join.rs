@@ -92,17 +92,51 @@ proptest! {
 }
 
 #[test]
-fn an_outer_row_whose_partner_has_expired_comes_no_second_time() {
+fn an_outer_row_whose_partner_has_expired_counts_once() {
     let timing = Timing::AtOnce { time_to_live: Some(10_000) };
-    let mut step = Step::new(join([true, false], None), timing);
-    let with_value = |value| row(&[Some(1), Some(value)]);
-    push(&mut step, 0, Side::Right, RowChange::insert(with_value(7)));
-    step.harness.advance(Duration::from_secs(7)).unwrap();
-    push(&mut step, 0, Side::Left, RowChange::insert(with_value(100)));
-    step.harness.advance(Duration::from_secs(7)).unwrap();
+    let of = |key, value| row(&[Some(key), Some(value)]);
 
-    push(&mut step, 0, Side::Left, RowChange::new(Some(with_value(100)), Some(with_value(101))));
-    push(&mut step, 0, Side::Left, RowChange::insert(with_value(200)));
+    for next_key in [1, 2] {
+        let mut step = Step::new(join([true, false], None), timing);
+        push(&mut step, 0, Side::Right, RowChange::insert(of(1, 7)));
+        step.harness.advance(Duration::from_secs(7)).unwrap();
+        push(&mut step, 0, Side::Left, RowChange::insert(of(1, 100)));
+        step.harness.advance(Duration::from_secs(7)).unwrap();
 
-    assert_eq!(step.result(), sorted([vec![Some(100), Some(7)], vec![Some(200), None]]));
+        push(&mut step, 0, Side::Left, RowChange::delete(of(1, 100)));
+        push(&mut step, 0, Side::Left, RowChange::insert(of(next_key, 101)));
+
+        assert_eq!(step.result(), sorted([vec![Some(101), None]]));
+    }
+}
+
+proptest! {
+    #[test]
+    fn a_time_to_live_leaves_no_pair_of_a_deleted_row(
+        events in proptest::collection::vec((0..2_usize, 1..5_i64, 0..4_usize), 0..40),
+        is_full: bool,
+    ) {
+        const SECONDS_TO_LIVE: i64 = 10;
+        let timing = Timing::AtOnce { time_to_live: Some(SECONDS_TO_LIVE * 1000) };
+        let mut step = Step::new(join([true, is_full], None), timing);
+        let mut tables: [Vec<Numbers>; 2] = Default::default();
+        let mut now = 0;
+
+        // The value of a row is its time. Only left rows are deleted, and only before they expire.
+        for (side, seconds, age) in events {
+            step.harness.advance(Duration::from_secs(seconds as u64)).unwrap();
+            now += seconds;
+            let is_alive = |index: &usize| now - tables[0][*index][1].unwrap() < SECONDS_TO_LIVE;
+            if let Some(index) = tables[0].len().checked_sub(age + 1).filter(is_alive) {
+                push(&mut step, 0, Side::Left, RowChange::delete(row(&tables[0].remove(index))));
+            }
+
+            let numbers = vec![Some(1), Some(now)];
+            push(&mut step, 0, Side::BOTH[side], RowChange::insert(row(&numbers)));
+            tables[side].push(numbers);
+        }
+
+        let fit = |left: &Numbers, right: &Numbers| (left[1].unwrap() - right[1].unwrap()).abs() < SECONDS_TO_LIVE;
+        prop_assert_eq!(step.result(), nested_loops(&tables, [true, is_full], fit));
+    }
 }
