@@ -119,6 +119,12 @@ class Files(unittest.TestCase):
             run(table + "INSERT INTO x VALUES (1)")
             self.assertEqual(answer(table + "SELECT * FROM x"), counted([[1]]))
 
+    def test_a_first_row_that_looks_like_a_delimiter_comes_back(self) -> None:
+        for text in ("sep=;", "SEP=,"):
+            table = f"CREATE TABLE x (a STRING) {files(folder(), 'csv')}"
+            run(table + f"INSERT INTO x VALUES ('{text}'), ('b')")
+            self.assertEqual(answer(table + "SELECT * FROM x"), counted([[text], ["b"]]))
+
     def test_a_lone_null_comes_back(self) -> None:
         text = run("SELECT * FROM (VALUES (1), (NULL), (3)) AS v (n)", "--format=csv")
         self.assertEqual(answer(f"SELECT * FROM {written(a=text)}"), counted([[1], [None], [3]]))

@@ -1,6 +1,7 @@
 //! Writes rows of comma-separated values. Each single value of a record is a column, even in nested structs.
 
 use super::Encode;
+use crate::files::source::text::header::declared_separator;
 use crate::leaves::{LeafVisitor, Leaves, Step, Varying};
 use csv::{ErrorKind, ReaderBuilder, Writer, WriterBuilder};
 use serde::Serialize;
@@ -130,6 +131,7 @@ impl<T: Serialize + 'static> Encode<T> for CsvOut {
     }
 
     fn encode(&mut self, value: &T, out: &mut Vec<u8>) -> Result<(), String> {
+        let begins_file = self.writer.is_none() && !self.headed && !self.header;
         let writer = match &mut self.writer {
             Some(writer) => writer,
             None => {
@@ -153,6 +155,10 @@ impl<T: Serialize + 'static> Encode<T> for CsvOut {
         writer.flush().map_err(|error| error.to_string())?;
 
         let mut rows = self.buffer.0.lock();
+        // In the first line, readers would take a row such as `sep=;` for the name of a delimiter. They skip an empty line.
+        if begins_file && rows.strip_suffix(b"\n").and_then(declared_separator).is_some() {
+            out.push(b'\n');
+        }
         if self.escapes_formulas && rows.iter().any(|byte| b"=+-@\t\r".contains(byte)) {
             return self.escape(&std::mem::take(&mut *rows), out).map_err(reason);
         }

@@ -87,7 +87,7 @@ pub(crate) fn is_above(text: &[u8], options: ReadOptions, line: u64) -> bool {
 }
 
 /// Returns the separator in a line such as `sep=;`.
-fn declared_separator(line: &[u8]) -> Option<u8> {
+pub(crate) fn declared_separator(line: &[u8]) -> Option<u8> {
     match line {
         [b'"', start @ .., separator, b'"'] | [start @ .., separator]
             if start.eq_ignore_ascii_case(b"sep=") =>
