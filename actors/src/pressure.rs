@@ -19,6 +19,7 @@ mod load;
 mod monitor;
 mod reason;
 mod rejections;
+mod share;
 mod topology;
 
 pub(crate) use arrivals::Arrivals;

@@ -1,12 +1,10 @@
 //! Diagnoses a job that rejects much of its input.
 
 use super::reason::{Bottleneck, Diagnosis};
+use super::share::Share;
 use crate::monitoring::figures::{VertexFigures, rounded};
 use tidegate_engine::graph::{JobGraph, OperatorId, SINK_KIND, SOURCE_KIND};
 use tidegate_engine::observe::Probes;
-
-/// The records that one verdict needs, unless all so far were rejected.
-const MIN_RECORDS: u64 = 10;
 
 /// The share of rejected records from which on a job needs attention.
 const MIN_REJECTED_SHARE: f64 = 0.1;
@@ -35,37 +33,6 @@ struct Culprit {
     operator: u32,
     share: f64,
     rejected: u64,
-}
-
-/// The latest share of rejected records, with the counters at that time. It holds while no records arrive.
-#[derive(Clone, Default)]
-struct Share {
-    records: u64,
-    rejected: u64,
-    /// The number of records of which it is a share.
-    judged: u64,
-    share: f64,
-}
-
-impl Share {
-    fn update(&mut self, records: u64, rejected: u64) -> f64 {
-        // The counters start again when the vertex's pipelined region restarts.
-        if records < self.records {
-            *self = Share::default();
-        }
-
-        let arrived = records - self.records;
-        if arrived >= MIN_RECORDS {
-            let share = rejected.saturating_sub(self.rejected) as f64 / arrived as f64;
-            *self = Share { records, rejected, judged: arrived, share: share.min(1.0) };
-        } else if arrived == 0 && self.judged > 0 && rejected > self.rejected {
-            // A service may refuse the last records long after its sink has taken them.
-            let late = rejected - std::mem::replace(&mut self.rejected, rejected);
-            self.share = (self.share + late as f64 / self.judged as f64).min(1.0);
-        }
-
-        if self.records == 0 && (1..=rejected).contains(&records) { 1.0 } else { self.share }
-    }
 }
 
 impl RejectionWatch {
@@ -124,7 +91,9 @@ impl RejectionWatch {
                 _ => accepted.map_or(figures.records_in, |accepted| accepted + rejected),
             };
 
-            let share = self.operators[operator as usize].update(records, rejected);
+            let latest = self.operators[operator as usize].update(records, rejected);
+            // If all records so far were rejected, a few are enough for a verdict.
+            let share = if (1..=rejected).contains(&records) { 1.0 } else { latest };
             figures.dead_letters += rejected;
             figures.rejected_share = figures.rejected_share.max(rounded(share));
             if share > self.worst.share {
@@ -162,20 +131,5 @@ impl RejectionWatch {
             advice: ADVICE.to_owned(),
             ..Diagnosis::default()
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_share_follows_the_latest_records() {
-        let mut share = Share::default();
-        let counters =
-            [(0, 0), (2, 2), (3, 2), (1000, 2), (1100, 52), (1101, 52), (1200, 52), (20, 5)];
-        let shares = counters.map(|(records, rejected)| share.update(records, rejected));
-        assert_eq!(shares, [0.0, 1.0, 0.0, 0.002, 0.5, 0.5, 0.0, 0.25]);
-        assert_eq!(share.update(20, 15), 0.75, "answers that come later");
     }
 }
