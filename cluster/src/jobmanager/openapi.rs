@@ -60,6 +60,8 @@ impl Types {
 }
 
 /// Describes a route. `group` is [`FLINK`] or [`TIDEGATE`].
+///
+/// It has no `operationId`. Generators have named their functions after method and path, each in its own way, and an id would rename them.
 fn operation(entry: &Entry, path: &str, group: &str, types: &mut Types) -> Value {
     let mut described = json!({
         "summary": entry.summary(),
@@ -141,6 +143,20 @@ mod tests {
         let text = described.to_string();
         assert!(!text.contains("internal"), "those are for the cluster's own processes");
         assert!(described["paths"]["/tidegate/v1/members"]["get"].is_object());
+    }
+
+    #[test]
+    fn a_route_of_metrics_has_only_the_options_that_it_reads() {
+        let described = describe(ours(), flink());
+        let names = |path: &str| {
+            let parameters = described["paths"][path]["get"]["parameters"].as_array().unwrap();
+            let mut names: Vec<_> =
+                parameters.iter().flat_map(|one| one["name"].as_str()).collect();
+            names.sort_unstable();
+            names
+        };
+        assert_eq!(names("/jobs/metrics"), ["agg", "get", "jobs"]);
+        assert_eq!(names("/jobs/{id}/metrics"), ["get", "id"]);
     }
 
     /// Generated clients have a type for each schema. Of two with the same name, the later one gets a number.

@@ -22,7 +22,18 @@ pub(super) fn of(entry: &Entry, types: &mut SchemaGenerator) -> Vec<Value> {
 
     let query = entry.asks.map(|describe| describe(types).to_value()).unwrap_or_default();
     let fields = query["properties"].as_object().into_iter().flatten();
+    let fields = fields.filter(|(name, _)| has_effect(name, &segments));
     of_path.chain(fields.filter_map(|(name, schema)| in_query(name, schema))).collect()
+}
+
+/// All routes of metrics share their options. But only those of a collection combine values, and each chooses in its own.
+fn has_effect(option: &str, segments: &[&str]) -> bool {
+    const COLLECTIONS: [&str; 3] = ["jobs", "subtasks", "taskmanagers"];
+    match segments {
+        [.., subject, "metrics"] if option == "agg" => COLLECTIONS.contains(subject),
+        [.., subject, "metrics"] if COLLECTIONS.contains(&option) => option == *subject,
+        _ => true,
+    }
 }
 
 /// Describes a parameter by the `collection` before it, in which it chooses.
