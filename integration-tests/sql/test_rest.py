@@ -119,8 +119,8 @@ class Rest(unittest.TestCase):
         job = self.submit("INSERT INTO o " + " UNION ALL ".join(queries), "--show-records")
 
         for step, *table in [
-            ("GROUP BY shop, TUMBLE(3600000 ms)", "shop,rows since,sum(cents)", f"north,{NOON},12"),
-            ("GROUP BY shop, SESSION(3600000 ms)", "shop,window_start,window_end,sum(cents)", f"north,{NOON},2026-01-01 13:00:00,12"),
+            ("GROUP BY shop, TUMBLE(1 h)", "shop,rows since,sum(cents)", f"north,{NOON},12"),
+            ("GROUP BY shop, SESSION(1 h)", "shop,window_start,window_end,sum(cents)", f"north,{NOON},2026-01-01 13:00:00,12"),
             ("ROW_NUMBER() BY shop", "shop,cents", "north,7", "north,5"),
             ("JOIN orders ON shop", "shop,side of the join,left.cents,right.cents", "north,left,5,", "north,right,,7"),
         ]:

@@ -4,10 +4,16 @@ use super::join::{JoinStep, Method};
 use super::top::Selection;
 use super::{Planner, Step};
 use datafusion_expr::Expr;
+use regex::{Captures, Regex};
+use std::sync::LazyLock;
+
+/// The units of intervals, with their milliseconds.
+const UNITS: [(&str, i64); 4] =
+    [("d", 86_400_000), ("h", 3_600_000), ("min", 60_000), ("s", 1_000)];
 
 impl Planner<'_> {
     pub(super) fn clause_of(&self, step: &Step) -> String {
-        match step {
+        let clause = match step {
             Step::Scan(..) => "FROM".to_owned(),
             Step::Values(..) => "VALUES".to_owned(),
             Step::Union(..) => "UNION".to_owned(),
@@ -15,7 +21,8 @@ impl Planner<'_> {
             Step::Aggregate(step) => self.aggregate_clause(step),
             Step::Top(step) => self.top_clause(&step.selection),
             Step::Join(step) => self.join_clause(step),
-        }
+        };
+        in_larger_units(&clause)
     }
 
     /// Returns the name of the filters and expressions after a step; `None` if they only choose columns.
@@ -75,4 +82,19 @@ impl Planner<'_> {
         }
         clause
     }
+}
+
+/// Turns `TUMBLE(3600000 ms)` into `TUMBLE(1 h)`. The names of columns have the first form, and checkpoints contain those.
+fn in_larger_units(clause: &str) -> String {
+    static INTERVAL: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new("([1-9][0-9]*) ms([,)])").expect("it is valid"));
+
+    let shortened = |found: &Captures<'_>| {
+        let millis: i64 = found[1].parse().ok()?;
+        let (unit, size) = UNITS.into_iter().find(|(_, size)| millis % size == 0)?;
+        Some(format!("{} {unit}{}", millis / size, &found[2]))
+    };
+    INTERVAL
+        .replace_all(clause, |found: &Captures<'_>| shortened(found).unwrap_or(found[0].to_owned()))
+        .into_owned()
 }
