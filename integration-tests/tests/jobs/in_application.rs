@@ -363,7 +363,7 @@ async fn actors_feed_a_job_and_get_its_results() {
 #[actix::test]
 async fn the_dashboard_is_behind_the_guards_of_the_application() {
     let folder = tempfile::tempdir().unwrap();
-    let counter = Counter::start(folder.path(), "a", OFTEN, ChannelSink::at_once);
+    let mut counter = Counter::start(folder.path(), "a", OFTEN, ChannelSink::at_once);
     counter.words.store("tide".to_owned()).await.unwrap();
 
     let scope = |path, shows| {
@@ -391,5 +391,15 @@ async fn the_dashboard_is_behind_the_guards_of_the_application() {
     assert_eq!(get(&format!("/closed/{state}"), "admin").await.0, StatusCode::FORBIDDEN);
     assert_eq!(get("/open/job", "admin").await.0, StatusCode::TEMPORARY_REDIRECT);
     assert_eq!(get("/open/job/metrics", "guest").await.0, StatusCode::NOT_FOUND);
+
+    // Only some records of each second are kept.
+    let records = "/open/job/tidegate/v1/jobs/current/vertices/1/records";
+    let shown = async {
+        while !get(records, "admin").await.1.contains("\"value\":\"") {
+            counter.words.store("tide".to_owned()).await.unwrap();
+            counter.counts.recv().await.unwrap();
+        }
+    };
+    timeout(Duration::from_secs(60), shown).await.expect("the sink shows a record");
     counter.stop().await;
 }

@@ -78,7 +78,8 @@ fn a_partition_that_is_ahead_waits_for_the_others_of_its_subtask() {
     topic.flush();
     let drift = Duration::from_millis(10_000);
     let output = tidegate::testing::run(1, |env| {
-        env.source("numbers", source_of(KafkaSource::string(), &topic))
+        // A partition is held only between two slices, whose size otherwise depends on the machine.
+        env.source("numbers", source_of(KafkaSource::string().max_poll_records(500), &topic))
             .watermarks(WatermarkStrategy::monotonous().align("both", drift))
     });
     let output = output.expect("it ends well");
