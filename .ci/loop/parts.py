@@ -151,14 +151,14 @@ PARTS = [
         Stage.SYSTEMS,
         integration("lakes"),
         ["kafka", "lake", "postgres"],
-        paths="^connectors/(object-storage|src/(bucket|bundle|columns|files|iceberg))|lake",
+        paths="^connectors/(object-storage|src/(kit|format/columns|files|iceberg))|lake",
     ),
     Part(
         "changes",
         Stage.SYSTEMS,
         integration("changes"),
         ["kafka", "registry", "postgres", "postgres-18", "debezium"],
-        paths="^connectors/src/(postgres|mapping|format|kafka/source)|/changes/|debezium|shop",
+        paths="^connectors/src/(kit|postgres|mapping|format|kafka/source)|/changes/|debezium|shop",
     ),
     Part(
         "azure",

@@ -7,7 +7,11 @@
 pub(crate) mod blocks;
 #[cfg(feature = "s3")]
 pub(crate) mod bundled;
-pub mod format;
+pub mod dead_letter_folder;
+#[cfg(any(test, feature = "fuzzing"))]
+#[cfg(all(feature = "avro", feature = "msgpack", feature = "protobuf"))]
+#[doc(hidden)]
+pub mod fuzz_targets;
 mod identity;
 mod messages;
 #[cfg(feature = "parquet")]
@@ -21,6 +25,7 @@ mod staged;
 pub use crate::format::avro::{AvroFile, AvroFileOut};
 #[cfg(feature = "msgpack")]
 pub use crate::format::message_pack::file::MessagePackFile;
+pub use crate::format::text as format;
 pub use blocks::{BlockFileSource, BlockReader};
 #[cfg(feature = "s3")]
 pub use bundled::{PartitionedFileSink, TextOut};

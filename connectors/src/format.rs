@@ -4,6 +4,12 @@
 
 #[cfg(feature = "avro")]
 pub(crate) mod avro;
+#[cfg(feature = "files")]
+pub(crate) mod blocks;
+#[cfg(feature = "parquet")]
+pub(crate) mod columns;
+#[cfg(feature = "files")]
+pub(crate) mod compression;
 #[cfg(feature = "kafka")]
 mod connect_json;
 #[cfg(feature = "files")]
@@ -14,7 +20,6 @@ pub(crate) mod frames;
 mod json_schema;
 #[cfg(feature = "msgpack")]
 pub(crate) mod message_pack;
-
 #[cfg(feature = "protobuf")]
 mod protobuf;
 #[cfg(feature = "schema-registry")]
@@ -22,6 +27,8 @@ mod registry;
 #[cfg(test)]
 #[cfg(all(feature = "avro", feature = "msgpack", feature = "protobuf", feature = "socket"))]
 mod tests;
+#[cfg(feature = "files")]
+pub mod text;
 #[cfg(any(
     feature = "kafka",
     feature = "parquet",

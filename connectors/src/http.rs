@@ -14,7 +14,7 @@ pub use client::{HttpAnswer, HttpClient, retry};
 pub use error::HttpError;
 pub use writer::HttpWriter;
 
-use crate::dead_letters::OnError;
+use crate::kit::dead_letters::OnError;
 use keys::Keys;
 use serde::Serialize;
 use std::sync::OnceLock;

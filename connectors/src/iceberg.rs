@@ -16,10 +16,10 @@ mod schema;
 mod snapshot;
 mod table;
 
-use crate::bundle::{BundleWriter, COMMIT_TIMEOUT, Committable, Committer, Limits};
-use crate::columns::rows::ArrowRows;
-use crate::columns::schema::columns_of;
-use crate::dead_letters::OnError;
+use crate::files::parquet::rows::ArrowRows;
+use crate::format::columns::schema::columns_of;
+use crate::kit::bundle::{BundleWriter, COMMIT_TIMEOUT, Committable, Committer, Limits};
+use crate::kit::dead_letters::OnError;
 use catalog::{Access, Catalog, Login};
 use changes::ChangeLayout;
 use commit::TableTarget;

@@ -13,7 +13,9 @@ pub(crate) mod budget;
 ))]
 pub(crate) mod decimal;
 pub(crate) mod json;
+pub(crate) mod json_out;
 pub(crate) mod key;
+pub(crate) mod leaves;
 pub(crate) mod misfit;
 pub(crate) mod names;
 pub(crate) mod numbers;

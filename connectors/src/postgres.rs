@@ -31,7 +31,7 @@ pub use changes::PostgresChangeSink;
 pub use queries::Queries;
 pub use source::{PostgresReader, PostgresSource, PostgresTables};
 
-use crate::transactional::{Transactional, TransactionalWriter};
+use crate::kit::transactional::{Transactional, TransactionalWriter};
 use budget::RowBudget;
 use connection::Connection;
 use crossbeam_channel::bounded;

@@ -12,8 +12,7 @@ pub use text::{TextOut, TextRows};
 use super::Encode;
 use super::source::objects::is_object;
 use super::source::plan::path_parameter;
-use crate::bundle::{BundleWriter, COMMIT_TIMEOUT, Committer, Limits, Rows, Run};
-use crate::random::random;
+use crate::kit::bundle::{BundleWriter, COMMIT_TIMEOUT, Committer, Limits, Rows, Run};
 use folder::Folder;
 use parts::Parts;
 use std::path::PathBuf;
@@ -22,6 +21,7 @@ use text::TextFormat;
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::checkpoint::{StateParameters, codec};
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::hash::random;
 use tidegate_engine::location::without_file_scheme;
 use tidegate_engine::sink::{LockContext, OutputLock, RecoveryContext, Sink};
 

@@ -1,11 +1,12 @@
 //! Files in a message format, and Avro files.
 
-use super::blocks::{Block, BlockFileSource, BlockFormat, MAX_BLOCK_BYTES, Parsed};
-use super::source::compression::expect_plain;
+use super::blocks::BlockFileSource;
 use super::source::text::cutter::BOM;
 use super::{Encode, FileSink, FileSource, Paths};
 #[cfg(feature = "avro")]
 use crate::format::avro::{AvroFile, AvroFileOut};
+use crate::format::blocks::{Block, BlockFormat, MAX_BLOCK_BYTES, Parsed};
+use crate::format::compression::expect_plain;
 use crate::format::{Decoder, Encoder, FormatContext, Message, frames};
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::PathBuf;

@@ -3,6 +3,7 @@
 mod chunks;
 mod projection;
 mod reader;
+pub(crate) mod rows;
 mod sink;
 mod source;
 mod thread;

@@ -1,14 +1,14 @@
 //! A sink that writes a folder of part files, or a single file.
 
-use super::format::Encode;
 use super::source::objects::{expect_local, is_object};
 use super::source::plan::path_parameter;
 use super::staged::{
     Committable, SingleFileState, StagedFile, StagedParts, commit_part_files, wrong_output_kind,
 };
-use crate::buffered_writer::BufferedWriter;
-use crate::failpoints::failpoint;
-use crate::writer_thread::WriterThread;
+use crate::format::text::Encode;
+use crate::kit::buffered_writer::BufferedWriter;
+use crate::kit::failpoints::failpoint;
+use crate::kit::writer_thread::WriterThread;
 use lock::FileLock;
 use part_files::{
     PartFiles, Target, file_error, folder_of, hidden, is_checkpointed, is_hidden, is_part_name,
@@ -121,7 +121,7 @@ impl<E> FileSink<E> {
             is_in_all_regions: false,
             taken_over: AtomicBool::default(),
             #[cfg(feature = "s3")]
-            commit_timeout: crate::bundle::COMMIT_TIMEOUT,
+            commit_timeout: crate::kit::bundle::COMMIT_TIMEOUT,
         }
     }
 

@@ -19,8 +19,8 @@ pub(crate) mod reader;
 pub(crate) mod source_file;
 pub(crate) mod text;
 
-use super::format::{Csv, Format, JsonLines, Lines};
-use crate::dead_letters::{OnError, SkippedInputs};
+use crate::format::text::{Csv, Format, JsonLines, Lines};
+use crate::kit::dead_letters::{OnError, SkippedInputs};
 use crate::mapping;
 use plan::{Inputs, Split};
 use serde::de::DeserializeOwned;

@@ -2,9 +2,8 @@
 //! commit renames it; repeating a commit is harmless.
 
 use super::sink::part_files::{PartFile, file_error, folder_of, hidden, remove, sync_folder};
-use crate::failpoints::failpoint;
-use crate::random::random;
-use crate::writer_thread::BlockingWriter;
+use crate::kit::failpoints::failpoint;
+use crate::kit::writer_thread::BlockingWriter;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::io;
@@ -12,6 +11,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use tidegate_engine::checkpoint::codec;
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::hash::random;
 
 /// The output of a subtask that a checkpoint covers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,7 +1,7 @@
 //! Messages that are one row of CSV.
 
 use super::{Decoded, Decoder, Encoder, FormatContext, Message};
-use crate::files::format::{Bad, Csv, CsvOut, Encode, Format};
+use crate::format::text::{Bad, Csv, CsvOut, Encode, Format};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tidegate_engine::error::{Error, Result};

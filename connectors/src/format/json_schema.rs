@@ -151,7 +151,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Encoder<T> for JsonSchema<T> {
     fn encode(&mut self, value: &T, out: &mut Vec<u8>) -> Result<(), String> {
         out.extend_from_slice(&self.prefix);
         let Some(schema) = &self.own else {
-            return crate::json::write(value, out);
+            return crate::mapping::json_out::write(value, out);
         };
 
         let mut writer = write::Writer { schema, is_strict: self.checks_type, out };

@@ -10,7 +10,7 @@ pub(super) mod support;
 use super::registry::tests::{long, serve};
 use super::*;
 use crate::files::Encode;
-use crate::testing::{Attempt, Writing, read_all, read_in_attempts, recover, write_all};
+use crate::kit::testing::{Attempt, Writing, read_all, read_in_attempts, recover, write_all};
 use crate::{FileSink, FileSource, OnError, SocketLines, SocketSink};
 use std::fs;
 use std::io::{Read, Write};

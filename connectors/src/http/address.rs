@@ -1,7 +1,7 @@
 //! The addresses that a request may go to. A URL often comes from configuration or from users, and must not reach the
 //! services that only this machine can see, such as a cloud's metadata with its passwords.
 
-use crate::dns::CachingResolver;
+use crate::kit::dns::CachingResolver;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

@@ -3,7 +3,7 @@
 use super::connection::{Connection, Message, Settings};
 use super::error::{HttpError, is_transient, retry_after};
 use super::{DEFAULT_RETRIES, FIRST_RETRY_DELAY, MAX_ANSWER_BYTES, MAX_RETRY_DELAY};
-use crate::json;
+use crate::mapping::json_out;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt;
@@ -188,7 +188,7 @@ impl<T: Serialize> HttpClient<T> {
     /// Returns a record as JSON, and its key if the user has given one.
     pub(super) fn encode(&self, record: &T) -> Result<Message, HttpError> {
         let mut body = Vec::new();
-        json::write(record, &mut body).map_err(|cause| {
+        json_out::write(record, &mut body).map_err(|cause| {
             HttpError::permanent(format_args!("could not turn a record into JSON: {cause}"))
         })?;
         Ok((self.key.as_ref().map(|key| key(record)), body))

@@ -4,7 +4,7 @@ use super::address::{self, PublicResolver};
 use super::error::HttpError;
 use super::unanswered::UnansweredKeys;
 use super::{HttpAnswer, MAX_ANSWER_BYTES};
-use crate::dns::CachingResolver;
+use crate::kit::dns::CachingResolver;
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::fmt::rfc2822::DateTimeParser;

@@ -3,8 +3,8 @@
 mod server;
 
 use super::{HttpAnswer, HttpClient, HttpSink, HttpWriter};
-use crate::dead_letters::{DeadLetters, OnError};
-use crate::testing::{Attempt, Writing, recover};
+use crate::kit::dead_letters::{DeadLetters, OnError};
+use crate::kit::testing::{Attempt, Writing, recover};
 use server::{Reply, Request, Server, status};
 use std::time::Duration;
 use tidegate_engine::clock::Clock;

@@ -1,8 +1,8 @@
 //! Requests to a REST catalog about one table. All of them block.
 
 use super::table::Table;
-use crate::bucket::{explained, wait};
-use crate::dns::CachingResolver;
+use crate::kit::bucket::{explained, wait};
+use crate::kit::dns::CachingResolver;
 use http::{Method, Request, header};
 use object_store::aws::{AwsAuthorizer, AwsCredentialProvider};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};

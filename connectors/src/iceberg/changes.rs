@@ -2,12 +2,12 @@
 
 use super::keys::{Keys, key_columns};
 use super::layout::Layout;
-use crate::bundle::{Contents, Partitions};
-use crate::columns::blocks::BlockCache;
-use crate::columns::conform::{conform, find_column};
-use crate::columns::rows::TableLayout;
-use crate::columns::trees::is_tuple;
-use crate::upsert_keys::key_disagrees;
+use crate::files::parquet::rows::TableLayout;
+use crate::format::columns::blocks::BlockCache;
+use crate::format::columns::conform::{conform, find_column};
+use crate::format::columns::trees::is_tuple;
+use crate::kit::bundle::{Contents, Partitions};
+use crate::kit::upsert_keys::key_disagrees;
 use arrow_array::cast::AsArray;
 use arrow_array::types::UInt64Type;
 use arrow_array::{

@@ -12,9 +12,8 @@ use super::layout::Layout;
 use super::marker::Marker;
 use super::snapshot::NewSnapshot;
 use super::table::Table;
-use crate::bundle::{Bundle, Cause, Contents, Progress, Run, Target};
-use crate::failpoints::failpoint;
-use crate::random::random;
+use crate::kit::bundle::{Bundle, Cause, Contents, Progress, Run, Target};
+use crate::kit::failpoints::failpoint;
 use iceberg::spec::{
     DataFile, FormatVersion, NestedFieldRef, read_data_files_from_avro, write_data_files_to_avro,
 };
@@ -25,6 +24,7 @@ use std::time::{Duration, Instant};
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::checkpoint::codec;
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::hash::random;
 use tidegate_engine::metrics::{Counter, Gauge};
 
 /// The longest wait for the lists of other subtasks, which may have no rows.

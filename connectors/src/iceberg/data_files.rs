@@ -3,12 +3,11 @@
 use super::changes::LastChanges;
 use super::layout::Layout;
 use super::table::{Table, complete};
-use crate::bucket::explained;
-use crate::bundle::{Contents, Progress};
-use crate::columns::blocks::BlockCache;
-use crate::failpoints::failpoint;
 use crate::files::parquet::writer_properties;
-use crate::random::random;
+use crate::format::columns::blocks::BlockCache;
+use crate::kit::bucket::explained;
+use crate::kit::bundle::{Contents, Progress};
+use crate::kit::failpoints::failpoint;
 use arrow_array::RecordBatch;
 use iceberg::io::FileIO;
 use iceberg::spec::{DataFile, DataFileBuilder, Datum, SchemaRef};
@@ -17,6 +16,7 @@ use std::collections::HashMap;
 use std::fs::File;
 use std::os::fd::AsRawFd;
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::hash::random;
 
 /// Folders of partitions only help people, so those that would make a key too long are left out.
 const MAX_FOLDER_BYTES: usize = 250;

@@ -1,7 +1,7 @@
 //! The keys of upserts as bytes. They have the order of their values, and stay the same when a column is widened. Segments store
 //! them, so the encoding must not change.
 
-use crate::columns::conform::find_column;
+use crate::format::columns::conform::find_column;
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Decimal128Type, Int64Type};
 use arrow_array::{Array, ArrayRef};

@@ -1,9 +1,9 @@
 //! The schema and the partitioning that a table had when an attempt began. Segments carry them, and Iceberg accepts files with
 //! older ones, so rows that wait survive a change of the table or of the program.
 
-use crate::bundle::Partitions;
-use crate::columns::conform::{conform, find_column};
-use crate::columns::rows::TableLayout;
+use crate::files::parquet::rows::TableLayout;
+use crate::format::columns::conform::{conform, find_column};
+use crate::kit::bundle::Partitions;
 use arrow_array::RecordBatch;
 use arrow_schema::Fields;
 use iceberg::arrow::{PartitionValueCalculator, arrow_struct_to_literal, schema_to_arrow_schema};

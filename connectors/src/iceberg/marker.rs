@@ -4,11 +4,11 @@
 //! the summary of a snapshot, survives the expiry of snapshots.
 
 use super::table::Table;
-use crate::bundle::{Committable, Run};
-use crate::random::random;
+use crate::kit::bundle::{Committable, Run};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::hash::random;
 
 /// The progress of the newest run that has committed. All rows of earlier generations are in the table: no checkpoint of a run
 /// completes before it has committed what it has inherited.

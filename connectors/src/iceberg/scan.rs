@@ -1,7 +1,7 @@
 //! Reads some columns of a table's Parquet files.
 
 use super::table::Table;
-use crate::bucket::wait;
+use crate::kit::bucket::wait;
 use arrow_array::ArrayRef;
 use bytes::Bytes;
 use iceberg::spec::{DataFile, DataFileFormat, NestedFieldRef};

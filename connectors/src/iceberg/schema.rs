@@ -3,7 +3,7 @@
 use super::catalog::Catalog;
 use super::keys::key_columns;
 use super::table::Table;
-use crate::columns::conform::{conform, find_column};
+use crate::format::columns::conform::{conform, find_column};
 use arrow_array::StructArray;
 use arrow_schema::{DataType, Field, Fields};
 use iceberg::arrow::schema_to_arrow_schema;

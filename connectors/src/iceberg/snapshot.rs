@@ -3,7 +3,6 @@
 use super::deletes::Deletes;
 use super::layout::Layout;
 use super::table::{Table, complete};
-use crate::random::random;
 use iceberg::io::FileIO;
 use iceberg::spec::{
     DataFile, FormatVersion, ManifestContentType, ManifestFile, ManifestListWriter, ManifestWriter,
@@ -13,6 +12,7 @@ use serde_json::{Value, json};
 use std::collections::HashMap;
 use tidegate_engine::clock::Clock;
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::hash::random;
 
 /// Each query reads the manifests, so small ones are merged at the number in this property of the table.
 const MERGE_COUNT: &str = "commit.manifest.min-count-to-merge";

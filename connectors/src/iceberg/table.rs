@@ -1,7 +1,7 @@
 //! One version of a table, and the access to its files that the catalog has handed out with it.
 
-use crate::bucket::{Bucket, failure, wait};
 use crate::files::source::objects::is_object;
+use crate::kit::bucket::{Bucket, failure, wait};
 use bytes::Bytes;
 use iceberg::spec::{
     FormatVersion, Manifest, ManifestEntryRef, ManifestFile, ManifestList, TableMetadata,

@@ -1,8 +1,8 @@
 //! Outages of brokers: the statistics of a client tell if any of them answers.
 
-pub(crate) use crate::outage::Outage;
+pub(crate) use crate::kit::outage::Outage;
 
-use crate::outage::ExternalSystem;
+use crate::kit::outage::ExternalSystem;
 use rdkafka::Statistics;
 use rdkafka::statistics::Broker;
 use std::ops::RangeInclusive;

@@ -38,8 +38,7 @@ pub use writer::KafkaWriter;
 
 use crate::kafka::admin::KafkaAdmin;
 use crate::kafka::outage::Outage;
-use crate::random::random;
-use crate::writer_thread::WriterThread;
+use crate::kit::writer_thread::WriterThread;
 use broker::KafkaBroker;
 use committable::{Committable, Owner, Segments};
 use committer::Committer;
@@ -59,6 +58,7 @@ use tidegate_engine::build::OpenContext;
 use tidegate_engine::checkpoint::codec::{decode, encode};
 use tidegate_engine::checkpoint::{CheckpointMode, StateParameters};
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::hash::random;
 use tidegate_engine::location::local_path;
 use tidegate_engine::sink::{RecoveryContext, Sink};
 use tidegate_engine::sync::Mutex;

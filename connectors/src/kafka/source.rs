@@ -36,8 +36,8 @@ pub use record::ConsumerRecord;
 pub(crate) use record::Fetched;
 pub use settings::{ConsumerPreset, EventTime, StartingOffsets};
 
-use crate::dead_letters::OnError;
 use crate::kafka::outage::Outage;
+use crate::kit::dead_letters::OnError;
 use enumerate::{Enumerator, Search};
 use group_offsets::GroupAccess;
 use growth::Sampler;

@@ -1,7 +1,7 @@
 //! Asks a type for its fields, without a value to read: their names with all aliases, and their types.
 
 use super::times::is_timestamp;
-use crate::late_type;
+use crate::kit::late_type;
 use serde::de::value::{Error, StrDeserializer};
 use serde::de::{
     DeserializeOwned, DeserializeSeed, Deserializer, Error as _, MapAccess, SeqAccess, Visitor,

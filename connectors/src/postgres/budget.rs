@@ -1,6 +1,6 @@
 //! Limits the rows of a subtask that are not committed: to its memory, and to what the table takes in good time.
 
-use crate::buffered_writer::RecordLimit;
+use crate::kit::buffered_writer::RecordLimit;
 use std::collections::VecDeque;
 use std::time::Duration;
 use tidegate_engine::build::OpenContext;

@@ -3,7 +3,7 @@
 use super::row::{self, Columns};
 use super::value::Value;
 use super::{PostgresSink, PostgresWriter};
-use crate::upsert_keys::key_disagrees;
+use crate::kit::upsert_keys::key_disagrees;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;

@@ -8,7 +8,7 @@ use super::server::Server;
 use super::statements::{insert, quote_all, quote_table};
 use super::table::{Column, describe};
 use super::transactions::Target;
-use crate::outage::{ExternalSystem, Outage};
+use crate::kit::outage::{ExternalSystem, Outage};
 use crossbeam_channel::{Receiver, RecvTimeoutError, TryRecvError, bounded};
 use postgres::Client;
 use postgres::error::SqlState;

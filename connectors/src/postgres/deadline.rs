@@ -1,7 +1,7 @@
 //! Runs the work of a connection on a separate thread, because the client waits for a lost server without any limit.
 
 use super::failure::Failure;
-use crate::outage::Outage;
+use crate::kit::outage::Outage;
 use crossbeam_channel::{Receiver, bounded, never, select};
 use std::convert::Infallible;
 use std::sync::{Arc, Weak};

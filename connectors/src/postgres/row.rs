@@ -1,7 +1,7 @@
 //! Turns a record into the values of a row: one for each column.
 
 use super::value::{Value, is_json};
-use crate::json;
+use crate::mapping::json_out;
 use serde::Serialize;
 use serde::ser::{Error as _, Impossible, SerializeMap, SerializeStruct, Serializer};
 use serde_json::Value as JsonValue;
@@ -92,7 +92,7 @@ impl Fields<'_> {
             // `Field` stops at the first nested value, so the field begins again as JSON.
             Err(Stop::Nested) => {
                 let mut text = Vec::new();
-                json::write(value, &mut text).map_err(Stop::Failed)?;
+                json_out::write(value, &mut text).map_err(Stop::Failed)?;
                 let text = String::from_utf8(text).map_err(Stop::custom)?;
                 FieldValue::Single(Value::Json(text))
             }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::dns;
+use crate::kit::dns;
 use percent_encoding::percent_decode_str;
 use postgres::config::{Host, SslMode};
 use postgres::{Client, Config, NoTls};

@@ -23,7 +23,7 @@ mod watch;
 
 pub use reader::PostgresReader;
 
-use crate::dead_letters::OnError;
+use crate::kit::dead_letters::OnError;
 use catalog::Catalog;
 use crossbeam_channel::bounded;
 use database::Database;

@@ -2,7 +2,7 @@
 //! URL of a server for those.
 
 use crate::PostgresSink;
-use crate::testing::{Attempt, Writing, recover};
+use crate::kit::testing::{Attempt, Writing, recover};
 use crossbeam_channel::{Receiver, bounded};
 use postgres::{Client, NoTls};
 use serde::{Deserialize, Serialize};

@@ -2,8 +2,8 @@
 
 use super::lines::Lines;
 use super::source::Reconnect;
-use crate::dns;
 use crate::format::frames;
+use crate::kit::dns;
 use crossbeam_channel::{Receiver, Sender};
 use socket2::{SockRef, TcpKeepalive};
 use std::io::{self, Read};

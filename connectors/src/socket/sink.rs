@@ -1,9 +1,9 @@
 //! A sink that sends lines to a TCP server.
 
 use super::read::connect;
-use crate::buffered_writer::{BufferedWriter, FillBuffer, ThreadBuffer};
 use crate::format::{Encoder, FormatContext, frames};
-use crate::writer_thread::{BlockingWriter, WriterThread};
+use crate::kit::buffered_writer::{BufferedWriter, FillBuffer, ThreadBuffer};
+use crate::kit::writer_thread::{BlockingWriter, WriterThread};
 use std::fmt::Display;
 use std::io::Write;
 use std::net::{Shutdown, TcpStream};

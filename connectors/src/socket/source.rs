@@ -1,8 +1,8 @@
 //! A source of lines from a TCP server.
 
 use super::read::{Event, Shared, Thread};
-use crate::dead_letters::{BadRecords, OnError};
 use crate::format::{Decoded, Decoder, FormatContext, Message, RETRY_DELAY, Text, frames};
+use crate::kit::dead_letters::{BadRecords, OnError};
 use crossbeam_channel::{Receiver, Sender, bounded};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;

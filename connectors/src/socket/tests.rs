@@ -2,7 +2,7 @@
 
 use super::{Reconnect, SocketLines, SocketSink};
 use crate::OnError;
-use crate::testing::{Reading, read_all, write_all};
+use crate::kit::testing::{Reading, read_all, write_all};
 use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::thread;

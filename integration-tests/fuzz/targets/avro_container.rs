@@ -2,6 +2,6 @@
 
 #![no_main]
 
-use tidegate_connectors::fuzz_targets::avro_container;
+use tidegate_connectors::files::fuzz_targets::avro_container;
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| avro_container(input));

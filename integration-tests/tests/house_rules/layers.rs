@@ -102,6 +102,17 @@ const ACTORS: Layers = Layers {
     ],
 };
 
+const CONNECTORS: Layers = Layers {
+    folder: "connectors/src/",
+    root: "crate::",
+    modules: &[
+        "kit", "mapping", "format", "basic", "files", "http", "iceberg", "kafka", "postgres",
+        "socket",
+    ],
+    // A format may look for a header in each message, and a trait between them would cost a dynamic call.
+    exceptions: &[("format.rs", "kafka")],
+};
+
 const STATE_BACKEND: Layers = Layers {
     folder: "actors/src/state_backend/rocks/",
     root: "crate::state_backend::rocks::",
@@ -243,7 +254,7 @@ fn modules_below<'a>(code: &'a str, root: &str) -> Vec<(usize, &'a str)> {
 /// Complains about imports that point up.
 pub fn layers_point_down(checkout: &Checkout) -> Vec<String> {
     let complaints = checkout.sources().flat_map(|file| {
-        let layers = [ENGINE, ACTORS, STATE_BACKEND, JOBMANAGER].into_iter();
+        let layers = [ENGINE, ACTORS, CONNECTORS, STATE_BACKEND, JOBMANAGER].into_iter();
         layers.flat_map(|layers| match file.path.strip_prefix(layers.folder) {
             Some(path_in_folder) => layers.check(file, path_in_folder),
             None => Vec::new(),

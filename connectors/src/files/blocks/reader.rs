@@ -1,9 +1,10 @@
 //! Turns the blocks of one subtask into records, and keeps its position.
 
+use super::Split;
 use super::thread::{self, Event, Fetched};
-use super::{BlockFormat, Parsed, Split};
-use crate::dead_letters::BadRecords;
+use crate::format::blocks::{BlockFormat, Parsed};
 use crate::format::{Decoded, RETRY_DELAY};
+use crate::kit::dead_letters::BadRecords;
 use crossbeam_channel::{Receiver, TryRecvError};
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -1,7 +1,8 @@
 //! The thread that reads and decompresses blocks for one subtask.
 
-use super::{Block, BlockFormat, Split};
+use super::Split;
 use crate::files::source::plan::{is_access_error, unreadable};
+use crate::format::blocks::{Block, BlockFormat};
 use crossbeam_channel::{Receiver, bounded};
 use std::io::{self, BufRead, BufReader, Seek, SeekFrom};
 use std::sync::Arc;

@@ -1,18 +1,18 @@
 //! The folder of a sink, on this machine or in a bucket. Files appear in it as a whole.
 
 use super::parts::end_of_part;
-use crate::bucket::{Bucket, explained, failure};
-use crate::bundle::Progress;
 use crate::files::sink::create_folder;
 use crate::files::sink::part_files::{folder_of, remove, sync_folder};
 use crate::files::source::objects::is_object;
 use crate::files::source::plan::{is_data, list_folder};
-use crate::random::random;
+use crate::kit::bucket::{Bucket, explained, failure};
+use crate::kit::bundle::Progress;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::ops::ControlFlow::{Break, Continue};
 use std::path::Path;
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::hash::random;
 use tidegate_engine::location::local_path;
 
 /// The start of the names of local files that are being written.

@@ -3,8 +3,8 @@
 //! A part is named `part-<subtask>-<first segment>-<attempt>-<end>`. So its name tells a recovery which rows are visible.
 
 use super::folder::Folder;
-use crate::bundle::{Bundle, Cause, Contents, Piece, Progress, Target};
-use crate::failpoints::failpoint;
+use crate::kit::bundle::{Bundle, Cause, Contents, Piece, Progress, Target};
+use crate::kit::failpoints::failpoint;
 use std::fs::File;
 use tidegate_engine::error::Result;
 

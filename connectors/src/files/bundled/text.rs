@@ -3,11 +3,11 @@
 //! A recovery closes files without their encoders. So each block ends with the footer that its file would get at that point.
 
 use super::{PartFormat, Partitioner};
-use crate::bundle::{
+use crate::files::Encode;
+use crate::format::text::offer_encoded;
+use crate::kit::bundle::{
     Contents, Gather, Pack, Partitions, Piece, Rows, SEGMENT_BYTES, SegmentBuilder,
 };
-use crate::files::Encode;
-use crate::files::format::offer_encoded;
 use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::sync::Arc;

@@ -2,12 +2,12 @@
 
 use super::projection::Projection;
 use super::thread::{Event, Fetched, Thread};
-use crate::columns::trees::{entries_at, is_tuple};
-use crate::dead_letters::BadRecords;
 use crate::files::read_positions::{self, ReadPosition};
 use crate::files::source::listing::{Backlog, Listing, name_hash};
 use crate::files::source::plan::Split;
 use crate::files::source::text::form::Form;
+use crate::format::columns::trees::{entries_at, is_tuple};
+use crate::kit::dead_letters::BadRecords;
 use crate::mapping::misfit::{Cause, Misfit};
 use crate::mapping::tree::Tree;
 use arrow_array::Array;

@@ -1,13 +1,13 @@
 //! Writes bundles as Parquet files.
 
 use super::writer_properties;
-use crate::bundle::{BundleWriter, Contents, Piece};
-use crate::columns::blocks::BlockCache;
-use crate::columns::rows::ArrowRows;
-use crate::columns::schema::columns_of;
-use crate::dead_letters::OnError;
 use crate::files::bundled::{Output, PartFormat, Partitioner};
+use crate::files::parquet::rows::ArrowRows;
 use crate::files::{FileSink, PartitionedFileSink};
+use crate::format::columns::blocks::BlockCache;
+use crate::format::columns::schema::columns_of;
+use crate::kit::bundle::{BundleWriter, Contents, Piece};
+use crate::kit::dead_letters::OnError;
 use arrow_schema::Fields;
 use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_writer::ArrowWriterOptions;

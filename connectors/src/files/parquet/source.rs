@@ -3,12 +3,12 @@
 use super::chunks::Chunks;
 use super::reader::ParquetReader;
 use super::thread::{not_parquet, read_footer};
-use crate::dead_letters::OnError;
 use crate::files::source::listing::Listing;
 use crate::files::source::objects::Version;
 use crate::files::source::plan::{Inputs, Split, unreadable};
 use crate::files::source::source_file::SourceFile;
 use crate::files::{FileSource, Paths, read_positions};
+use crate::kit::dead_letters::OnError;
 use arrow_schema::Fields;
 use serde::de::DeserializeOwned;
 use std::marker::PhantomData;

@@ -3,7 +3,7 @@
 use super::chunks::Chunks;
 use super::projection::Projection;
 use super::source::pin_size;
-use crate::late_type::LateType;
+use crate::kit::late_type::LateType;
 
 use crate::files::source::listing::Listing;
 use crate::files::source::plan::{Split, unreadable};

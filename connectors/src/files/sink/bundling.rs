@@ -2,10 +2,10 @@
 
 use super::FileSink;
 use super::writer::LocalWriter;
-use crate::bundle::BundleWriter;
 use crate::files::Encode;
 use crate::files::bundled::{Output, PartitionedFileSink, TextOut, TextRows};
 use crate::files::source::objects::is_object;
+use crate::kit::bundle::BundleWriter;
 use std::time::Duration;
 use tidegate_engine::error::Result;
 use tidegate_engine::sink::{SinkWriter, TwoPhaseCommit};

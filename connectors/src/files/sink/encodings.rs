@@ -1,7 +1,7 @@
 //! The constructors and options of [`FileSink`] for each encoding.
 
 use super::FileSink;
-use crate::files::format::{CsvOut, JsonLinesOut, LinesOut};
+use crate::format::text::{CsvOut, JsonLinesOut, LinesOut};
 use std::fmt::Display;
 use std::io::{self, Write};
 use std::path::PathBuf;

@@ -1,7 +1,7 @@
 //! The part files of a subtask: hidden while they are written, and renamed once they are complete.
 
-use crate::failpoints::failpoint;
-use crate::writer_thread::BlockingWriter;
+use crate::kit::failpoints::failpoint;
+use crate::kit::writer_thread::BlockingWriter;
 use std::fs::{self, File, OpenOptions};
 use std::io::Write as _;
 use std::os::unix::fs::MetadataExt;

@@ -1,8 +1,8 @@
 //! Encodes records for the current part file, and decides when to begin a new one.
 
-use crate::buffered_writer::{BufferedWriter, FillBuffer, ThreadBuffer};
-use crate::files::format::{Encode, offer_encoded};
 use crate::files::staged::SingleFileState;
+use crate::format::text::{Encode, offer_encoded};
+use crate::kit::buffered_writer::{BufferedWriter, FillBuffer, ThreadBuffer};
 use std::time::Duration;
 use tidegate_engine::clock::Clock;
 use tidegate_engine::error::{Error, Result};

@@ -1,9 +1,9 @@
 //! Reads plain, compressed and converted files alike.
 
-use super::compression::{Compression, ZstdFrames};
 use super::source_file::SourceFile;
 use super::text::decoded::Decoded;
 use super::text::elements::Elements;
+use crate::format::compression::{Compression, ZstdFrames};
 use flate2::bufread::GzDecoder;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek};

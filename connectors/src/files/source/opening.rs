@@ -1,6 +1,5 @@
 //! Finds the files before the job starts, divides them among the subtasks and opens their readers.
 
-use super::super::format::{Format, Framing};
 use super::super::read_positions::{self, ReadPositions};
 use super::FileSource;
 use super::fetch::{Fetcher, Work, is_stream};
@@ -12,6 +11,7 @@ use super::read_options::ReadOptions;
 use super::reader::FileReader;
 use super::text::cutter::Rules;
 use super::text::line_end::LineEnd;
+use crate::format::text::{Format, Framing};
 use encoding_rs::Encoding;
 use std::fs::File;
 use std::sync::Arc;

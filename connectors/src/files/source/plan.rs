@@ -1,6 +1,5 @@
 //! Lists files and divides them into splits.
 
-use super::compression::Compression;
 use super::objects::{Version, expect_local, is_object};
 use super::pattern;
 use super::read_options::ReadOptions;
@@ -9,6 +8,7 @@ use super::text::form::Form;
 use super::text::line_end::LineEnd;
 use crate::files::identity::Identity;
 use crate::files::read_positions::ReadPosition;
+use crate::format::compression::Compression;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ffi::OsStr;
 use std::io::ErrorKind;

@@ -2,7 +2,7 @@
 
 use super::{Row, file, folder, gzip, row};
 use crate::files::FileSource;
-use crate::testing::{Attempt, Reading, read_all};
+use crate::kit::testing::{Attempt, Reading, read_all};
 use crate::{DeadLetters, OnError};
 use std::fmt::{Debug, Write};
 use std::sync::Arc;

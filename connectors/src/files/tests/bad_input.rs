@@ -2,7 +2,7 @@
 
 use super::{Row, file, folder, gzip, row};
 use crate::files::FileSource;
-use crate::testing::{Reading, read_all};
+use crate::kit::testing::{Reading, read_all};
 use crate::{DeadLetters, OnError};
 use proptest::prelude::*;
 use tidegate_engine::source::SourceReader;

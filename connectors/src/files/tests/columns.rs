@@ -2,7 +2,7 @@
 
 use super::file;
 use crate::files::FileSource;
-use crate::testing::read_all;
+use crate::kit::testing::read_all;
 use serde::Deserialize;
 
 #[derive(Clone, Debug, PartialEq, Deserialize)]

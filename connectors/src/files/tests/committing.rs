@@ -3,7 +3,7 @@
 use super::{Row, folder, names, row};
 use crate::files::sink::part_files::remove;
 use crate::files::{FileSink, FileSource, FileWriter};
-use crate::testing::{Attempt, Writing, read_all, recover};
+use crate::kit::testing::{Attempt, Writing, read_all, recover};
 use proptest::prelude::*;
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -2,7 +2,7 @@
 
 use super::{Row, file, gzip, row};
 use crate::files::{Csv, FileSource};
-use crate::testing::{Attempt, Reading, read_all, read_in_attempts};
+use crate::kit::testing::{Attempt, Reading, read_all, read_in_attempts};
 use std::fs::File;
 use std::io::Write;
 use std::time::Duration;

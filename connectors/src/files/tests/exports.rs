@@ -2,8 +2,8 @@
 
 use super::file;
 use crate::files::{Csv, FileSource, Format, JsonLines};
+use crate::kit::testing::{read_all, read_in_attempts};
 use crate::mapping::names::has_warned;
-use crate::testing::{read_all, read_in_attempts};
 use ruzstd::encoding::{CompressionLevel, compress_to_vec};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

@@ -3,7 +3,7 @@
 use super::{file, gzip};
 use crate::OnError;
 use crate::files::{Csv, FileSource};
-use crate::testing::{Attempt, Reading, read_all, read_in_attempts};
+use crate::kit::testing::{Attempt, Reading, read_all, read_in_attempts};
 use serde::de::{Deserializer, Error, Visitor};
 use serde::{Deserialize, Serialize};
 use std::fmt;

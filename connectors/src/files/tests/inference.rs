@@ -1,6 +1,6 @@
 //! Fields of CSV whose types serde doesn't name: those of `#[serde(flatten)]` and of enums.
 
-use crate::files::format::{Bad, Csv, Format};
+use crate::format::text::{Bad, Csv, Format};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;

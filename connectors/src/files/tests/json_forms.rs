@@ -3,7 +3,7 @@
 use super::{Row, file, gzip, row};
 use crate::OnError;
 use crate::files::FileSource;
-use crate::testing::{read_all, read_in_attempts};
+use crate::kit::testing::{read_all, read_in_attempts};
 
 #[test]
 fn an_array_of_records_is_read_in_any_layout() {

@@ -2,7 +2,7 @@
 
 use super::folder;
 use crate::files::FileSource;
-use crate::testing::{Reading, read_all};
+use crate::kit::testing::{Reading, read_all};
 use std::fs;
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 
 use super::{Row, file, folder, gzip, row};
 use crate::files::FileSource;
-use crate::testing::{Reading, read_all};
+use crate::kit::testing::{Reading, read_all};
 use proptest::prelude::*;
 use std::collections::HashSet;
 use std::io::Write;

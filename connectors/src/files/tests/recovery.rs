@@ -3,7 +3,7 @@
 use super::{Row, file, folder, gzip, row};
 use crate::OnError;
 use crate::files::{FileSource, Format};
-use crate::testing::{Attempt, Reading, read_in_attempts};
+use crate::kit::testing::{Attempt, Reading, read_in_attempts};
 use proptest::prelude::*;
 use std::fs;
 use std::io::Write;

@@ -2,7 +2,7 @@
 
 use super::gzip;
 use crate::files::FileSource;
-use crate::testing::{Attempt, Reading};
+use crate::kit::testing::{Attempt, Reading};
 use proptest::prelude::*;
 use std::fs::{self, File};
 use std::io::Write;

@@ -2,7 +2,7 @@
 
 use super::file;
 use crate::files::{Csv, FileSource};
-use crate::testing::{ReadAll, read_all, read_in_attempts};
+use crate::kit::testing::{ReadAll, read_all, read_in_attempts};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;

@@ -2,7 +2,7 @@
 
 use super::{Row, folder, names, row};
 use crate::files::FileSink;
-use crate::testing::{Attempt, Writing, recover, write_all};
+use crate::kit::testing::{Attempt, Writing, recover, write_all};
 use serde::Serialize;
 use std::collections::HashMap;
 use std::fs;

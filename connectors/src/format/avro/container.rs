@@ -3,10 +3,10 @@
 use super::input::{Input, MAX_EMPTY_VALUES};
 use super::schema::Schema;
 use super::{Avro, about_schema, read};
-use crate::files::Encode;
-use crate::files::blocks::{Block, BlockFormat, MAX_BLOCK_BYTES, Parsed};
-use crate::files::source::compression::{ZstdFrames, expect_plain};
+use crate::format::blocks::{Block, BlockFormat, MAX_BLOCK_BYTES, Parsed};
+use crate::format::compression::{ZstdFrames, expect_plain};
 use crate::format::frames::{check_length, read_exactly};
+use crate::format::text::Encode;
 use crate::format::varint::{self, unzigzag, zigzag};
 use crate::format::{Decoded, Encoder, FormatContext};
 use serde::Serialize;

@@ -1,7 +1,7 @@
 //! Files in which records of MessagePack follow each other without lengths, as the libraries of other languages write them.
 
 use super::{MAX_DEPTH, MessagePack};
-use crate::files::blocks::{Block, BlockFormat, MAX_BLOCK_BYTES, Parsed};
+use crate::format::blocks::{Block, BlockFormat, MAX_BLOCK_BYTES, Parsed};
 use crate::format::frames::check_length;
 use crate::format::{Decoder, Message};
 use serde::de::{Deserialize, DeserializeOwned, IgnoredAny};

@@ -1,6 +1,6 @@
 //! Blocking requests to a schema registry. If one of its URLs doesn't answer, the next one gets the request.
 
-use crate::dns::CachingResolver;
+use crate::kit::dns::CachingResolver;
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Certificate, Identity, Url, blocking};
 use serde_json::Value;

@@ -5,7 +5,7 @@ use super::fetcher::{Key, Lookup};
 use super::ids::{Framed, IdPlace, Part, SchemaId};
 use super::{RegisteredSchema, SchemaRegistry, Subject};
 use crate::format::{Decoded, FormatContext, Message};
-use crate::outage::{ExternalSystem, Outage};
+use crate::kit::outage::{ExternalSystem, Outage};
 use std::sync::Arc;
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::error::Result;

@@ -2,7 +2,7 @@
 
 use super::support::{fails, long, record};
 use crate::FileSource;
-use crate::testing::read_all;
+use crate::kit::testing::read_all;
 use ruzstd::encoding::{CompressionLevel, compress_to_vec};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;

@@ -3,9 +3,9 @@
 use super::support::*;
 use crate::FileSource;
 use crate::format::MessagePack;
+use crate::kit::testing::{read_all, read_in_attempts};
 use crate::mapping::json;
 use crate::mapping::names::has_warned;
-use crate::testing::{read_all, read_in_attempts};
 use proptest::prelude::*;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

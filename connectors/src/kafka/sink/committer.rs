@@ -7,7 +7,7 @@
 
 use super::committable::{Committable, Owner, Segments};
 use super::protocol::{Broker, CommitError, Instance, Marker};
-use crate::failpoints::failpoint;
+use crate::kit::failpoints::failpoint;
 use tidegate_engine::error::{Error, Result};
 
 /// Commits the output of one slot.

@@ -2,7 +2,7 @@
 
 use super::serializer::{KafkaSerializer, RecordSerializer, bytes};
 use super::{KafkaSink, KafkaSinkBuilder};
-use crate::json;
+use crate::mapping::json_out;
 use serde::Serialize;
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ impl<T: Serialize + 'static> KafkaSink<T> {
     /// # Ok(()) }
     /// ```
     pub fn json() -> KafkaSinkBuilder<T> {
-        KafkaSinkBuilder::new(json::write::<T>)
+        KafkaSinkBuilder::new(json_out::write::<T>)
     }
 }
 

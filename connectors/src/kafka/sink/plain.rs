@@ -4,7 +4,7 @@
 use super::delivery::{Delivery, Undelivered, acknowledged, message, queue_full};
 use super::grouping::Grouping;
 use super::topic;
-use crate::writer_thread::BlockingWriter;
+use crate::kit::writer_thread::BlockingWriter;
 use rdkafka::producer::{Producer, ThreadedProducer};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};

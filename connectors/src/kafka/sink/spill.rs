@@ -3,8 +3,8 @@
 //! need it, because checkpoints contain copies.
 
 use super::committable::{About, Committable, HEADER, Segment, Segments};
-use crate::failpoints::failpoint;
-use crate::writer_thread::BlockingWriter;
+use crate::kit::failpoints::failpoint;
+use crate::kit::writer_thread::BlockingWriter;
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
 use std::io::{self, Read, Write as _};

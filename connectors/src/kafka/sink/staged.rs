@@ -3,7 +3,7 @@
 use super::committable::{About, Committable, HEADER, Owner};
 use super::settings::SinkSettings;
 use super::spill::{Closed, Spilled, Spiller};
-use crate::writer_thread::WriterThread;
+use crate::kit::writer_thread::WriterThread;
 use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::Arc;

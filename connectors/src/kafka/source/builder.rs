@@ -6,9 +6,9 @@ use super::group_offsets::GroupAccess;
 use super::prefetch::Prefetch;
 use super::settings::{ConsumerPreset, EventTime, StartingOffsets, Topics};
 use super::{DEFAULT_DISCOVERY_INTERVAL, DEFAULT_START_TIMEOUT, KafkaSource};
-use crate::dead_letters::OnError;
 use crate::kafka::client::{ClientSettings, KafkaError, Sasl, Tls};
 use crate::kafka::outage::{self, STATISTICS_INTERVALS, STATISTICS_PURPOSE};
+use crate::kit::dead_letters::OnError;
 use regex_lite::Regex;
 use std::time::Duration;
 

@@ -15,7 +15,7 @@ use super::read_error::{self, refused};
 use super::settings::Topics;
 use super::split::{PartitionSet, Saved, Split};
 use super::start::Start;
-use crate::dead_letters::BadRecords;
+use crate::kit::dead_letters::BadRecords;
 use rdkafka::TopicPartitionList;
 use rdkafka::consumer::{CommitMode, Consumer as _};
 use rdkafka::error::KafkaError;

@@ -10,13 +10,13 @@ use super::values::TEXT_SETTINGS;
 use crate::postgres::connection::Session;
 use crate::postgres::failure::Failure;
 use crate::postgres::statements::{quote, quote_all, quote_table};
-use crate::random::random;
 use crossbeam_channel::{Receiver, bounded};
 use postgres::{SimpleQueryMessage, SimpleQueryRow};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 use tidegate_engine::error::{Error, Result, catch};
+use tidegate_engine::hash::random;
 use tidegate_engine::waker::Waker;
 
 const CHUNK_ROWS: usize = 10_000;

@@ -1,7 +1,7 @@
 //! The access of one of the source's threads to the database.
 
 use super::Settings;
-use crate::outage::{ExternalSystem, Outage};
+use crate::kit::outage::{ExternalSystem, Outage};
 use crate::postgres::connection::{Connection, POSTGRES, Session};
 use crate::postgres::failure::{Failure, address};
 use crate::postgres::server::Server;

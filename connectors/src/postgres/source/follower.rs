@@ -7,7 +7,7 @@ use super::feed::place_of;
 use super::position::{Place, Position};
 use super::rows::{Decode, Row, Shape};
 use super::snapshot::{Marked, Snapshot};
-use crate::dead_letters::BadRecords;
+use crate::kit::dead_letters::BadRecords;
 use crate::mapping::misfit::{Cause, Misfit};
 use pg_walstream::{
     ColumnData, ColumnInfo, LogicalReplicationMessage as Message, LogicalReplicationParser,

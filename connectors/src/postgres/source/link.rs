@@ -1,7 +1,7 @@
 //! Opens replication connections. The library's own TLS would need a second implementation of cryptography, so it talks to a
 //! socket in a private folder, from which its bytes are relayed.
 
-use crate::dns;
+use crate::kit::dns;
 use crate::postgres::server::Server;
 use pgwire_replication::{ReplicationClient, ReplicationConfig};
 use postgres::config::Host;

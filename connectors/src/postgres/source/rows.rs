@@ -1,7 +1,7 @@
 //! Turns rows of the log and of snapshots into records. Fields are found by name.
 
 use super::values::{Kind, Kinds};
-use crate::late_type::LateType;
+use crate::kit::late_type::LateType;
 use crate::mapping::key::Key;
 use crate::mapping::misfit::{Cause, Misfit};
 use crate::mapping::names::FieldNames;

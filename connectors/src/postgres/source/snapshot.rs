@@ -8,11 +8,11 @@ use super::catalog::Catalog;
 use super::chunks::{Chunk, Request};
 use super::database::Database;
 use super::rows::{Row, Shape};
-use crate::random::random;
 use crossbeam_channel::Receiver;
 use std::collections::HashMap;
 use std::sync::Arc;
 use tidegate_engine::error::Result;
+use tidegate_engine::hash::random;
 use tidegate_engine::waker::Waker;
 
 /// The limit of the keys that change between two marks. Beyond it, the chunk is read again.

@@ -1,8 +1,8 @@
 //! Reads one version of an object like a file.
 
 use super::Version;
-use crate::bucket::{Bucket, runtime, wait};
 use crate::files::source::listing::READ_TIMEOUT;
+use crate::kit::bucket::{Bucket, runtime, wait};
 use bytes::Bytes;
 use std::cell::RefCell;
 use std::collections::VecDeque;

@@ -1,9 +1,9 @@
 //! Finds the objects that a URL names: one object, those below a folder, or those that match a pattern.
 
 use super::Version;
-use crate::bucket::{Bucket, failure, split_key};
 use crate::files::source::pattern::{self, OPTIONS, WILDCARDS};
 use crate::files::source::plan::{Split, is_data};
+use crate::kit::bucket::{Bucket, failure, split_key};
 use glob::Pattern;
 use object_store::ObjectMeta;
 use std::ops::ControlFlow::Continue;

@@ -1,7 +1,7 @@
 //! Finds the ends of records in bytes that arrive in pieces. Inside quotes, a newline doesn't end a record.
 
 use super::line_end::LineEnd;
-use crate::files::format::Framing;
+use crate::format::text::Framing;
 use memchr::memchr;
 
 /// The mark that some programs write in front of UTF-8 text.

@@ -1,8 +1,8 @@
 //! Finds the header of a file below the lines that people and spreadsheets write above it.
 
 use super::cutter::{BOM, Cutter, trimmed};
-use crate::files::format::{Dialect, Framing};
 use crate::files::source::read_options::ReadOptions;
+use crate::format::text::{Dialect, Framing, declared_separator, split_declaration};
 use std::ops::Range;
 
 /// Returns the beginning and end of the header in `bytes`, which begin with line `line` of a file. Returns `None` if all
@@ -86,18 +86,6 @@ pub(crate) fn is_above(text: &[u8], options: ReadOptions, line: u64) -> bool {
     line <= skipped || is_separator || text.trim_ascii().is_empty()
 }
 
-/// Returns the separator in a line such as `sep=;`.
-pub(crate) fn declared_separator(line: &[u8]) -> Option<u8> {
-    match line {
-        [b'"', start @ .., separator, b'"'] | [start @ .., separator]
-            if start.eq_ignore_ascii_case(b"sep=") =>
-        {
-            Some(*separator).filter(u8::is_ascii)
-        }
-        _ => None,
-    }
-}
-
 /// Returns the bytes that a format gets before the header of a file with this start: a line such as `sep=;`, or nothing.
 /// So the separator is saved with the header.
 pub(crate) fn declaration(start: &[u8], options: ReadOptions) -> Vec<u8> {
@@ -108,13 +96,5 @@ pub(crate) fn declaration(start: &[u8], options: ReadOptions) -> Vec<u8> {
             [b"sep=", &[separator, b'\n'][..]].concat()
         }
         _ => Vec::new(),
-    }
-}
-
-/// Returns the separator of a [`declaration`], and the header after it.
-pub(crate) fn split_declaration(header: &[u8]) -> (Option<u8>, &[u8]) {
-    match header.strip_prefix(b"sep=") {
-        Some([separator, b'\n', rest @ ..]) => (Some(*separator), rest),
-        _ => (None, header),
     }
 }

@@ -158,7 +158,7 @@ impl LineEndSearch {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::files::format::Framing;
+    use crate::format::text::Framing;
 
     fn line_end(text: &str, framing: Framing, has_header: bool) -> LineEnd {
         let rules = Rules { framing, line_end: LineEnd::default(), max_record_bytes: 100 };

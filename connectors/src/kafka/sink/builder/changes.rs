@@ -1,8 +1,8 @@
 //! Turns a sink of rows into a sink of their changes, for a compacted topic.
 
 use super::KafkaSinkBuilder;
-use crate::json;
 use crate::kafka::sink::formats::{FieldEncoder, FieldFormat};
+use crate::mapping::json_out;
 use serde::Serialize;
 use tidegate_engine::change::Change;
 use tidegate_engine::error::Result;
@@ -51,7 +51,11 @@ impl<K: Serialize, T> FieldFormat<Change<K, T>> for JsonKey {
 
     fn open(&self, _begun: &[u8]) -> Result<FieldEncoder<Change<K, T>>> {
         Ok(Box::new(|change, record| {
-            if record.key().is_empty() { json::write(&change.key, record.key()) } else { Ok(()) }
+            if record.key().is_empty() {
+                json_out::write(&change.key, record.key())
+            } else {
+                Ok(())
+            }
         }))
     }
 }

@@ -3,7 +3,7 @@
 use crate::format::{Decoded, Decoder, Message};
 use crate::kafka::source::{Deserializer, KafkaSourceBuilder};
 use crate::kafka::{KafkaSource, StartingOffsets};
-use crate::testing::Reading;
+use crate::kit::testing::Reading;
 use rdkafka::ClientConfig;
 use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::mocking::MockCluster;

@@ -2,7 +2,7 @@
 
 use super::super::Text;
 use super::*;
-use crate::testing::Reading;
+use crate::kit::testing::Reading;
 use rdkafka::Offset;
 use rdkafka::error::RDKafkaErrorCode;
 

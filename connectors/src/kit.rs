@@ -1,0 +1,21 @@
+//! The parts from which connectors are built, ours and yours.
+
+#[cfg(feature = "s3")]
+pub(crate) mod bucket;
+pub(crate) mod buffered_writer;
+#[cfg(feature = "s3")]
+pub(crate) mod bundle;
+pub mod dead_letters;
+pub(crate) mod dns;
+pub(crate) mod failpoints;
+#[doc(hidden)]
+pub mod late_type;
+pub(crate) mod letter_line;
+#[cfg(feature = "async")]
+pub mod lookup_cache;
+pub(crate) mod outage;
+#[cfg(test)]
+pub(crate) mod testing;
+pub mod transactional;
+pub(crate) mod upsert_keys;
+pub(crate) mod writer_thread;
