@@ -47,7 +47,7 @@ pub struct IcebergSink {
     key: Vec<String>,
     roll_every: Option<Duration>,
     roll_bytes: u64,
-    commit_timeout: Duration,
+    outage_timeout: Duration,
     allow_reemit: bool,
     on_error: OnError,
 }
@@ -61,7 +61,7 @@ impl IcebergSink {
             key: Vec::new(),
             roll_every: None,
             roll_bytes: Limits::default().bytes,
-            commit_timeout: COMMIT_TIMEOUT,
+            outage_timeout: COMMIT_TIMEOUT,
             allow_reemit: false,
             on_error: OnError::Fail,
         }
@@ -123,9 +123,15 @@ impl IcebergSink {
     }
 
     /// Sets how long the job waits for a catalog or a bucket that fails. The default is 2 minutes.
-    pub fn commit_timeout(mut self, timeout: Duration) -> Self {
-        self.commit_timeout = timeout;
+    pub fn outage_timeout(mut self, timeout: Duration) -> Self {
+        self.outage_timeout = timeout;
         self
+    }
+
+    /// Does the same as [`Self::outage_timeout`].
+    #[deprecated(note = "all connectors call it `outage_timeout`")]
+    pub fn commit_timeout(self, timeout: Duration) -> Self {
+        self.outage_timeout(timeout)
     }
 
     /// Lets the job resume from a savepoint that is older than its rows in the table. Later rows are then written twice.
@@ -218,7 +224,7 @@ impl IcebergSink {
             every,
             context,
         );
-        let committer = Committer::start(target, &self.access.url, self.commit_timeout, context)?;
+        let committer = Committer::start(target, &self.access.url, self.outage_timeout, context)?;
 
         let mut rows = ArrowRows::new(
             columns_of::<R>()?,

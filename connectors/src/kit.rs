@@ -5,6 +5,7 @@ pub(crate) mod bucket;
 pub(crate) mod buffered_writer;
 #[cfg(feature = "s3")]
 pub(crate) mod bundle;
+pub(crate) mod client;
 pub mod dead_letters;
 pub(crate) mod dns;
 pub(crate) mod failpoints;

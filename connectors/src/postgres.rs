@@ -91,7 +91,7 @@ pub struct PostgresSink<T> {
     url: String,
     columns: Option<Vec<String>>,
     key: Vec<String>,
-    commit_timeout: Duration,
+    outage_timeout: Duration,
     /// The run of the job, once it is known.
     run: Mutex<Option<JobRun>>,
     records: PhantomData<fn(T)>,
@@ -110,7 +110,7 @@ impl<T: Serialize + DeserializeOwned> PostgresSink<T> {
             url: String::new(),
             columns: None,
             key: Vec::new(),
-            commit_timeout: Duration::from_secs(60),
+            outage_timeout: Duration::from_secs(60),
             run: Mutex::default(),
             records: PhantomData,
         }
@@ -159,11 +159,17 @@ impl<T: Serialize + DeserializeOwned> PostgresSink<T> {
     ///
     /// ```
     /// # use tidegate::{connectors::PostgresSink, prelude::*, window::Windowed};
-    /// let counts = PostgresSink::<Windowed<String, u64>>::table("counts").commit_timeout(Duration::from_secs(600));
+    /// let counts = PostgresSink::<Windowed<String, u64>>::table("counts").outage_timeout(Duration::from_secs(600));
     /// ```
-    pub fn commit_timeout(mut self, timeout: Duration) -> Self {
-        self.commit_timeout = timeout;
+    pub fn outage_timeout(mut self, timeout: Duration) -> Self {
+        self.outage_timeout = timeout;
         self
+    }
+
+    /// Does the same as [`Self::outage_timeout`].
+    #[deprecated(note = "all connectors call it `outage_timeout`")]
+    pub fn commit_timeout(self, timeout: Duration) -> Self {
+        self.outage_timeout(timeout)
     }
 
     fn server(&self) -> Result<Server> {
@@ -199,7 +205,7 @@ impl<T: Serialize + DeserializeOwned> PostgresSink<T> {
     ) -> Result<PostgresWriter<R>> {
         let begun = context.begun().map(codec::decode).transpose()?;
         let (open, closed) = bounded(0);
-        let mut connection = Connection::new(self.server()?, self.commit_timeout, closed);
+        let mut connection = Connection::new(self.server()?, self.outage_timeout, closed);
         connection.show_outages(context);
 
         let mut rows = Rows::<R>::new(self.target()?, begun.unwrap_or_default(), connection);
@@ -236,7 +242,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Sink<T> for PostgresSink<
     fn check(&self) -> Result {
         let server = self.server()?;
         let target = self.target()?;
-        on_thread(|| connection::check(&server, &target, self.commit_timeout))
+        on_thread(|| connection::check(&server, &target, self.outage_timeout))
     }
 
     fn lock(&self, context: &LockContext<'_>) -> Result<Option<OutputLock>> {
@@ -263,7 +269,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Sink<T> for PostgresSink<
         // Lives until the end, because dropping it stops the wait for a database that is down.
         let (_open, closed) = bounded(0);
         let rows = |server: Server, target: Target| {
-            let connection = Connection::new(server, self.commit_timeout, closed.clone());
+            let connection = Connection::new(server, self.outage_timeout, closed.clone());
             Rows::<T>::new(target, Begun::default(), connection)
         };
 

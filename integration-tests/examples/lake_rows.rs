@@ -102,7 +102,7 @@ macro_rules! rolling {
         $sink
             .roll_every(Duration::from_millis($arguments.roll_ms))
             .roll_bytes($arguments.roll_bytes)
-            .commit_timeout(Duration::from_secs($arguments.timeout))
+            .outage_timeout(Duration::from_secs($arguments.timeout))
     };
 }
 

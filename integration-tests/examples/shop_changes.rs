@@ -119,7 +119,7 @@ impl Arguments {
             .url(&self.url)
             .slot(&self.slot)
             .publication(self.publication.as_ref().unwrap_or(&self.slot))
-            .database_timeout(Duration::from_secs(self.timeout))
+            .outage_timeout(Duration::from_secs(self.timeout))
             .on_error(self.on_error());
         if self.again { tables.restart_snapshot() } else { tables }
     }

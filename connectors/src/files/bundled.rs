@@ -75,9 +75,15 @@ impl<F, P> PartitionedFileSink<F, P> {
     }
 
     /// Sets how long the job waits for a store that fails. The default is 2 minutes.
-    pub fn commit_timeout(mut self, timeout: Duration) -> Self {
-        self.output.commit_timeout = timeout;
+    pub fn outage_timeout(mut self, timeout: Duration) -> Self {
+        self.output.outage_timeout = timeout;
         self
+    }
+
+    /// Does the same as [`Self::outage_timeout`].
+    #[deprecated(note = "all connectors call it `outage_timeout`")]
+    pub fn commit_timeout(self, timeout: Duration) -> Self {
+        self.outage_timeout(timeout)
     }
 
     /// Promises that a local path leads to the same files in all regions of a cluster. Otherwise the job stays in its region.
@@ -92,7 +98,7 @@ pub(crate) struct Output {
     pub path: PathBuf,
     pub limits: Limits,
     pub overwrite: bool,
-    pub commit_timeout: Duration,
+    pub outage_timeout: Duration,
     pub is_in_all_regions: bool,
     /// `true` if the program has asked for a single file, which is an error.
     pub single: bool,
@@ -104,7 +110,7 @@ impl Output {
             path: without_file_scheme(path),
             limits: Limits::default(),
             overwrite: false,
-            commit_timeout: COMMIT_TIMEOUT,
+            outage_timeout: COMMIT_TIMEOUT,
             is_in_all_regions: false,
             single: false,
         }
@@ -153,7 +159,7 @@ impl Output {
         let (run, begun) = context.begun().map(codec::decode).transpose()?.unwrap_or_default();
         let parts = Parts { folder: Folder::open(&self.path)?, format };
         let committer =
-            Committer::start(parts, &self.path.to_string_lossy(), self.commit_timeout, context)?;
+            Committer::start(parts, &self.path.to_string_lossy(), self.outage_timeout, context)?;
         BundleWriter::new(rows(begun)?, run, self.limits, committer, context)
     }
 

@@ -91,7 +91,7 @@ pub struct FileSink<E> {
     /// An older run of the job held the lock and may still write.
     taken_over: AtomicBool,
     #[cfg(feature = "s3")]
-    commit_timeout: Duration,
+    outage_timeout: Duration,
 }
 
 impl<E> FileSink<E> {
@@ -121,7 +121,7 @@ impl<E> FileSink<E> {
             is_in_all_regions: false,
             taken_over: AtomicBool::default(),
             #[cfg(feature = "s3")]
-            commit_timeout: crate::kit::bundle::COMMIT_TIMEOUT,
+            outage_timeout: crate::kit::bundle::COMMIT_TIMEOUT,
         }
     }
 

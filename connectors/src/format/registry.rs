@@ -85,8 +85,14 @@ impl SchemaRegistry {
     }
 
     /// Sets how long a running job waits for a registry that doesn't answer. The default is 2 minutes.
-    pub fn timeout(self, timeout: Duration) -> Self {
+    pub fn outage_timeout(self, timeout: Duration) -> Self {
         self.with(|settings| settings.timeout = timeout)
+    }
+
+    /// Does the same as [`Self::outage_timeout`].
+    #[deprecated(note = "all connectors call it `outage_timeout`")]
+    pub fn timeout(self, timeout: Duration) -> Self {
+        self.outage_timeout(timeout)
     }
 
     /// Sets how long an id that the registry doesn't know is retried, because its instances lag. The default is 30 s.

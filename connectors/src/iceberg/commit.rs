@@ -179,7 +179,7 @@ impl TableTarget {
                     lists.swap(0, position);
                     return Ok(lists);
                 }
-                Some(_) => progress.pause(MIN_POLL_INTERVAL.max(waited / 4))?,
+                Some(_) => progress.client.pause(MIN_POLL_INTERVAL.max(waited / 4))?,
             }
         }
     }

@@ -14,7 +14,7 @@ use tidegate_engine::observe::SubtaskStats;
 const KAFKA: ExternalSystem = ExternalSystem {
     name: "Kafka",
     no_server: "no broker of",
-    timeout_option: ".broker_timeout(..)",
+    timeout_option: ".outage_timeout(..)",
 };
 
 /// Default for the longest outage that a running job waits for. A restart of a broker, or the election of new leaders,
@@ -84,7 +84,7 @@ mod tests {
         let message = error.message();
         assert!(message.starts_with("no broker of here:9092 has answered for"), "{error}");
         assert!(
-            message.ends_with(" s (.broker_timeout(..) is how long the job waits): refused"),
+            message.ends_with(" s (.outage_timeout(..) is how long the job waits): refused"),
             "{error}"
         );
     }

@@ -224,7 +224,7 @@ impl<T: 'static> KafkaSink<T> {
     fn outage(&self, context: &OpenContext<'_>) -> Outage {
         Outage::new(
             self.settings.client.servers(),
-            self.settings.broker_timeout,
+            self.settings.outage_timeout,
             context.metrics().add_group("kafka").gauge("brokers.silence.seconds"),
             Some(context.stats()),
         )

@@ -83,7 +83,7 @@ pub struct KafkaSource<D = Bytes> {
     max_poll_records: usize,
     prefetch: Prefetch,
     /// The longest outage that a running job waits for.
-    broker_timeout: Duration,
+    outage_timeout: Duration,
     group: GroupAccess,
     /// `true` if the user has named a group, to which offsets are committed.
     commits_offsets: bool,
@@ -272,7 +272,7 @@ impl<D: Deserializer> Source for KafkaSource<D> {
         let metrics = context.metrics().add_group("kafka");
         let outage = Outage::new(
             &self.servers,
-            self.broker_timeout,
+            self.outage_timeout,
             metrics.gauge("brokers.silence.seconds"),
             Some(context.stats()),
         );

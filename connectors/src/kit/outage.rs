@@ -188,6 +188,19 @@ impl Outage {
         self.0.millis.load(Relaxed) > 0
     }
 
+    /// Returns the time for which the job waits.
+    pub(crate) fn timeout(&self) -> Duration {
+        self.0.timeout
+    }
+
+    /// Fails if the outage has exceeded the timeout. `action` completes the sentence "could not ..".
+    pub(crate) fn check(&self, action: impl fmt::Display) -> Result<(), Error> {
+        match self.timeout_error() {
+            Some(error) => Err(error.within(format_args!("could not {action}: "), "")),
+            None => Ok(()),
+        }
+    }
+
     /// Returns the error that ends the job if the outage has exceeded the timeout.
     pub(crate) fn timeout_error(&self) -> Option<Error> {
         let Shared { system, servers, timeout, silence, millis, .. } = &*self.0;

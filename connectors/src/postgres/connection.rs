@@ -8,15 +8,15 @@ use super::server::Server;
 use super::statements::{insert, quote_all, quote_table};
 use super::table::{Column, describe};
 use super::transactions::Target;
+use crate::kit::client::Client;
 use crate::kit::outage::{ExternalSystem, Outage};
-use crossbeam_channel::{Receiver, RecvTimeoutError, TryRecvError, bounded};
-use postgres::Client;
+use crossbeam_channel::{Receiver, bounded};
 use postgres::error::SqlState;
 use postgres::types::{ToSql, Type};
 use std::convert::Infallible;
 use std::fmt::Display;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::metrics::Gauge;
@@ -24,11 +24,8 @@ use tidegate_engine::metrics::Gauge;
 pub(super) const POSTGRES: ExternalSystem = ExternalSystem {
     name: "PostgreSQL",
     no_server: "no server at",
-    timeout_option: ".commit_timeout(..)",
+    timeout_option: ".outage_timeout(..)",
 };
-
-const FIRST_RETRY_DELAY: Duration = Duration::from_millis(50);
-const MAX_RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// Shortest timeout of a statement: a sink that doesn't wait for a database that is down still lets it work.
 const MIN_STATEMENT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -39,7 +36,7 @@ const TIMEOUT_STEP: Duration = Duration::from_secs(1);
 
 /// An open connection, and the columns of the target that it was last used for.
 pub(super) struct Session {
-    client: Client,
+    client: postgres::Client,
     timer: StatementTimer,
     lock_timeout: Duration,
     statement_timeout: Duration,
@@ -48,7 +45,7 @@ pub(super) struct Session {
 
 impl Session {
     /// Returns the client for one statement. Fails if the sink no longer waits for this work.
-    pub(super) fn client(&mut self) -> Result<&mut Client, Failure> {
+    pub(super) fn client(&mut self) -> Result<&mut postgres::Client, Failure> {
         self.timer.restart()?;
         Ok(&mut self.client)
     }
@@ -82,17 +79,17 @@ pub(super) struct Connection {
     server: Server,
     timeout: Duration,
     statement_timeout: Duration,
-    /// Disconnected once the sink is dropped.
-    closed: Receiver<Infallible>,
-    outage: Outage,
+    pub(super) client: Client,
     session: Option<Session>,
 }
 
 impl Clone for Connection {
     fn clone(&self) -> Self {
         Connection {
-            outage: self.outage.clone(),
-            ..Connection::new(self.server.clone(), self.timeout, self.closed.clone())
+            server: self.server.clone(),
+            client: self.client.clone(),
+            session: None,
+            ..*self
         }
     }
 }
@@ -111,28 +108,23 @@ impl Connection {
         Connection {
             server,
             timeout,
-            outage,
             statement_timeout: timeout.max(MIN_STATEMENT_TIMEOUT).saturating_add(TIMEOUT_STEP),
-            closed,
+            client: Client { outage, closed },
             session: None,
         }
-    }
-
-    pub(super) fn with_outage(self, outage: Outage) -> Self {
-        Connection { outage, ..self }
     }
 
     /// Shows outages in the metrics and statistics of a subtask.
     pub(super) fn show_outages(&mut self, context: &OpenContext<'_>) {
         let gauge = context.metrics().add_group("postgres").gauge("silence.seconds");
         let address = address(&self.server.config);
-        self.outage =
+        self.client.outage =
             Outage::with_system(POSTGRES, &address, self.timeout, gauge, Some(context.stats()));
     }
 
     /// Returns `true` once the sink is dropped.
     pub(super) fn is_closed(&self) -> bool {
-        self.closed.try_recv() == Err(TryRecvError::Disconnected)
+        self.client.is_closed()
     }
 
     /// Closes the connection, which undoes its open transaction.
@@ -151,7 +143,7 @@ impl Connection {
         let statement_timeout = self.statement_timeout;
         let answer_timeout = statement_timeout.saturating_add(TIMEOUT_STEP);
 
-        let worked = deadline::run(answer_timeout, &self.closed, &self.outage, move |timer| {
+        let worked = deadline::run(answer_timeout, &self.client, move |timer| {
             let mut session = match open {
                 Some(session) => Session { timer, ..session },
                 None => Session {
@@ -169,7 +161,7 @@ impl Connection {
 
         // An error such as a rejected row is an answer too, so it ends the outage.
         if !matches!(&worked, Err(failure) if failure.is_outage()) {
-            self.outage.answered();
+            self.client.outage.answered();
         }
         let (session, result) = worked?;
         self.session = Some(session);
@@ -193,45 +185,10 @@ impl Connection {
         work: impl Fn(&mut Session) -> Result<R, Failure> + Send + Sync + 'static,
     ) -> Result<R, Failure> {
         let work = Arc::new(work);
-        let began = Instant::now();
-        let mut pause = FIRST_RETRY_DELAY;
-
-        loop {
-            let tried = work.clone();
-            let failure = match self.run_once(move |session| tried(session)) {
-                Err(failure) if failure.is_outage() => {
-                    self.report_outage(&failure);
-                    if let Some(error) = self.outage.timeout_error() {
-                        let message = format_args!("could not {action}: {}", error.message());
-                        return Err(Failure::Final(Error::external(message)));
-                    }
-                    failure
-                }
-                Err(failure) if failure.is_conflict() && began.elapsed() < self.timeout => {
-                    if pause == FIRST_RETRY_DELAY && matches!(failure, Failure::Database(_)) {
-                        let address = address(&self.server.config);
-                        let cause = failure.cause();
-                        tracing::warn!(%address, "could not {action}, retrying: {cause}");
-                    }
-                    failure
-                }
-                result => return result,
-            };
-
-            // Not a sleep, because a job that ends must not wait for its database.
-            if let Err(RecvTimeoutError::Disconnected) = self.closed.recv_timeout(pause) {
-                return Err(failure);
-            }
-            pause = (pause * 2).min(MAX_RETRY_DELAY);
-        }
-    }
-
-    /// Starts or extends the outage with a failure.
-    fn report_outage(&self, failure: &Failure) {
-        match failure {
-            Failure::NoAnswer(waited) => self.outage.unanswered(*waited, ""),
-            _ => self.outage.silent(&format!(": {}", failure.cause())),
-        }
+        self.client.clone().run(action, || {
+            let work = work.clone();
+            self.run_once(move |session| work(session))
+        })
     }
 
     /// Returns the error for the user.
@@ -301,7 +258,7 @@ mod tests {
         // Long enough for the first call to return on a busy machine.
         let idle = "SET LOCAL idle_in_transaction_session_timeout = 1000";
         connection.run_once(|session| session.begin(idle)).unwrap();
-        let mut client = Client::connect(&url, postgres::NoTls).unwrap();
+        let mut client = postgres::Client::connect(&url, postgres::NoTls).unwrap();
         let sessions = "SELECT 1 FROM pg_stat_activity WHERE application_name = $1";
         while !client.query(sessions, &[&name]).unwrap().is_empty() {}
         let failure = connection.run_once(|session| session.begin(""));
@@ -324,7 +281,7 @@ mod tests {
         let error = result.expect("it waits for ever").unwrap_err();
         let message = error.message();
         assert!(message.starts_with("could not write rows: no server at 127.0.0.1:"), "{error}");
-        let waits = "has answered for 1 s (.commit_timeout(..) is how long the job waits)";
+        let waits = "has answered for 1 s (.outage_timeout(..) is how long the job waits)";
         assert!(message.ends_with(waits), "{error}");
     }
 }

@@ -1,9 +1,8 @@
 //! Runs the work of a connection on a separate thread, because the client waits for a lost server without any limit.
 
 use super::failure::Failure;
-use crate::kit::outage::Outage;
-use crossbeam_channel::{Receiver, bounded, never, select};
-use std::convert::Infallible;
+use crate::kit::client::Client;
+use crossbeam_channel::{bounded, never, select};
 use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -74,8 +73,7 @@ impl StatementTimer {
 /// if the work takes longer than [`CLOSE_TIMEOUT`] once `closed` is disconnected. Reports a long wait as an outage.
 pub(super) fn run<R: Send + 'static>(
     limit: Duration,
-    closed: &Receiver<Infallible>,
-    outage: &Outage,
+    Client { outage, closed }: &Client,
     work: impl FnOnce(StatementTimer) -> Result<R, Failure> + Send + 'static,
 ) -> Result<R, Failure> {
     if count_abandoned(outage.servers()) >= MAX_ABANDONED {

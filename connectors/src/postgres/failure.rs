@@ -1,5 +1,6 @@
 //! Reasons why the database did not do its work, and the errors that users read about them.
 
+use crate::kit::client::{CallFailure, Fault};
 use postgres::Config;
 use postgres::config::Host;
 use postgres::error::SqlState;
@@ -93,6 +94,21 @@ impl Failure {
     }
 }
 
+impl CallFailure for Failure {
+    fn fault(&self, _took: Duration) -> Fault {
+        match self {
+            Failure::NoAnswer(waited) => Fault::Outage { silence: *waited, reason: None },
+            // A row often waits for that of another sink, so that is worth no warning.
+            Failure::Waiting(_) => Fault::Conflict { warning: None },
+            _ if self.is_outage() => {
+                Fault::Outage { silence: Duration::ZERO, reason: Some(self.cause()) }
+            }
+            _ if self.is_conflict() => Fault::Conflict { warning: Some(self.cause()) },
+            _ => Fault::Final,
+        }
+    }
+}
+
 impl Rejection {
     fn advice(&self) -> &'static str {
         match (self.error.code(), self.is_held) {
@@ -145,7 +161,7 @@ pub(super) fn explain(config: &Config, action: impl Display, failure: Failure) -
     if error.code() == Some(&SqlState::QUERY_CANCELED) {
         return Error::external(format_args!(
             "could not {action}: {cause}; find out what slows the database at {address} down, or raise \
-             .commit_timeout(..)"
+             .outage_timeout(..)"
         ));
     }
     if is_transient(&error) {

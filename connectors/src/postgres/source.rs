@@ -146,9 +146,15 @@ impl<R: 'static> PostgresTables<R> {
     }
 
     /// Sets how long the job waits for a database that is down. The default is 2 minutes.
-    pub fn database_timeout(mut self, timeout: Duration) -> Self {
+    pub fn outage_timeout(mut self, timeout: Duration) -> Self {
         self.settings.timeout = timeout;
         self
+    }
+
+    /// Does the same as [`Self::outage_timeout`].
+    #[deprecated(note = "all connectors call it `outage_timeout`")]
+    pub fn database_timeout(self, timeout: Duration) -> Self {
+        self.outage_timeout(timeout)
     }
 
     /// Reads the tables again if the log has a gap, instead of failing. Rows that were deleted in the gap stay in the job.

@@ -144,7 +144,7 @@ fn a_quiet_table_retains_no_log_and_a_lasting_outage_ends_the_job() {
     );
 
     shop.control("kill");
-    shop.assert_fails(job, &["'orders' with slot 'shop'", "127.0.0.1", ".database_timeout(..)"]);
+    shop.assert_fails(job, &["'orders' with slot 'shop'", "127.0.0.1", ".outage_timeout(..)"]);
     assert!(shop.read("stderr").contains("pg_drop_replication_slot('shop')"));
 }
 

@@ -163,11 +163,11 @@ fn jobs(folder: &Path, topic: &str, bears: Duration) -> Vec<(&'static str, Runni
     let source = KafkaSource::bytes()
         .bootstrap_servers(&address)
         .topic(topic)
-        .broker_timeout(bears)
+        .outage_timeout(bears)
         .build()
         .expect("it is sound");
     let sink = || {
-        KafkaSink::<String>::string().bootstrap_servers(&address).topic(topic).broker_timeout(bears)
+        KafkaSink::<String>::string().bootstrap_servers(&address).topic(topic).outage_timeout(bears)
     };
     let env = StreamEnv::with_parallelism(1);
     env.source("records", source).sink("nothing", BlackHole);

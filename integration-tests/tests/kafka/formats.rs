@@ -160,7 +160,7 @@ fn only_partitions_with_an_unknown_id_wait_for_the_registry() {
     let seconds = integration_tests::dice::number("TIDEGATE_OUTAGE_SECONDS").unwrap_or(2);
     let (topic, gate, output) = (Topic::new(broker, "outage", 2), Gate::to(url), Collect::new());
     let registry =
-        SchemaRegistry::new(&gate.url).timeout(Duration::from_secs((2 * seconds).max(20)));
+        SchemaRegistry::new(&gate.url).outage_timeout(Duration::from_secs((2 * seconds).max(20)));
     let order =
         |id: i64, fields: &[Value]| message(&topic, fields, json!({ "id": id, "cents": 1 }));
     let env = StreamEnv::with_parallelism(1);

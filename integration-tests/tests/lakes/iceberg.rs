@@ -274,7 +274,7 @@ fn a_catalog_that_stays_down_is_named_and_the_checkpoint_keeps_the_rows() {
     let job = format!("--to={TABLE} --parallelism=1 {RECOVERING} --restart=none");
     assert_fails(
         lake.run(&format!("{job} --timeout=1")),
-        &[&format!("127.0.0.1:{}", lake.catalog), "503", ".commit_timeout(..)"],
+        &[&format!("127.0.0.1:{}", lake.catalog), "503", ".outage_timeout(..)"],
     );
 
     lake.catalog = direct;

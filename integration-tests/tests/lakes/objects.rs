@@ -166,7 +166,7 @@ fn a_bucket_that_fails_holds_the_job_back_until_the_timeout() {
         "--to=csv=s3://lake/@ --records=1000000000 --words=200 --roll-bytes=1000000 --timeout=5",
     );
     assert!(endless.peak_bytes < 150 << 20, "{endless:?}");
-    assert_fails(endless, &["s3://lake/", ".commit_timeout(..)", "RequestTimeout"]);
+    assert_fails(endless, &["s3://lake/", ".outage_timeout(..)", "RequestTimeout"]);
 
     failures.store(4, SeqCst);
     lake.finish("--to=csv=s3://lake/@");

@@ -21,9 +21,15 @@ impl<E: Clone> FileSink<E> {
     }
 
     /// Sets how long the job waits for a bucket that fails. The default is 2 minutes.
-    pub fn commit_timeout(mut self, timeout: Duration) -> Self {
-        self.commit_timeout = timeout;
+    pub fn outage_timeout(mut self, timeout: Duration) -> Self {
+        self.outage_timeout = timeout;
         self
+    }
+
+    /// Does the same as [`Self::outage_timeout`].
+    #[deprecated(note = "all connectors call it `outage_timeout`")]
+    pub fn commit_timeout(self, timeout: Duration) -> Self {
+        self.outage_timeout(timeout)
     }
 
     /// Returns the sink that does the work if the path is in a bucket.
@@ -34,7 +40,7 @@ impl<E: Clone> FileSink<E> {
     fn bundled(&self) -> PartitionedFileSink<TextOut<E>> {
         let mut output = Output {
             overwrite: self.overwrite,
-            commit_timeout: self.commit_timeout,
+            outage_timeout: self.outage_timeout,
             is_in_all_regions: self.is_in_all_regions,
             single: self.single,
             ..Output::new(self.path.clone())

@@ -16,7 +16,7 @@ use tidegate_engine::waker::Waker;
 const REGISTRY: ExternalSystem = ExternalSystem {
     name: "the schema registry",
     no_server: "no schema registry at",
-    timeout_option: "SchemaRegistry::timeout(..)",
+    timeout_option: "SchemaRegistry::outage_timeout(..)",
 };
 
 /// The schemas that a subtask has seen, each prepared as `P` for its format.

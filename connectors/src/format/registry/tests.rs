@@ -89,7 +89,8 @@ fn faults_of_the_registry_fail_the_job_and_show_no_password() {
         ("ftp://127.0.0.1".to_owned(), "invalid URL"),
     ] {
         let error = decode(
-            &SchemaRegistry::new(url.replace("://", "://ann:hunter2@")).timeout(Duration::ZERO),
+            &SchemaRegistry::new(url.replace("://", "://ann:hunter2@"))
+                .outage_timeout(Duration::ZERO),
             1,
         );
         assert!(

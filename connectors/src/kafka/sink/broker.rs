@@ -9,6 +9,7 @@ use super::requests::Requests;
 use super::settings::SinkSettings;
 use super::topic;
 use crate::kafka::outage::Outage;
+use crate::kit::client::{MAX_RETRY_DELAY, retry_delay};
 use rdkafka::error::KafkaError;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::types::RDKafkaErrorCode;
@@ -47,12 +48,6 @@ const ABORT_CALL_TIMEOUT: Duration = Duration::from_millis(50);
 /// The longest time between two transactions of one producer. Gateways of clouds silently drop connections after 4 minutes.
 const MAX_IDLE_TIME: Duration = Duration::from_secs(200);
 
-/// The first delay between attempts. It doubles with each of them.
-const MIN_RETRY_DELAY: Duration = Duration::from_millis(50);
-
-/// The longest delay between attempts.
-const MAX_RETRY_DELAY: Duration = Duration::from_secs(2);
-
 /// The connection to Kafka that the committers of one sink share.
 #[derive(Clone)]
 pub(super) struct KafkaBroker {
@@ -68,7 +63,7 @@ impl KafkaBroker {
         // A takeover runs before there are subtasks, so nothing shows the length of its outage.
         let gauge = Gauge::default();
         KafkaBroker {
-            outage: Outage::new(settings.client.servers(), settings.broker_timeout, gauge, None),
+            outage: Outage::new(settings.client.servers(), settings.outage_timeout, gauge, None),
             settings: Arc::new(settings),
             progress: Arc::new(progress),
             closing: Arc::default(),
@@ -86,7 +81,7 @@ impl KafkaBroker {
 
     /// Returns the longest time without progress.
     fn progress_timeout(&self) -> Duration {
-        self.settings.broker_timeout
+        self.settings.outage_timeout
     }
 
     /// Updates the outage timer with the result of an attempt.
@@ -172,8 +167,7 @@ impl Broker for KafkaBroker {
     }
 
     fn pause(&self, tries: u32) -> bool {
-        let pause = MIN_RETRY_DELAY.saturating_mul(1 << tries.min(6)).min(MAX_RETRY_DELAY);
-        thread::park_timeout(pause);
+        thread::park_timeout(retry_delay(tries));
 
         // This limit also holds if brokers answer but every attempt fails.
         let total = MAX_RETRY_DELAY.saturating_mul(tries);

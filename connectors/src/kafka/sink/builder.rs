@@ -252,11 +252,17 @@ impl<T: 'static> KafkaSinkBuilder<T> {
     ///
     /// ```
     /// # use tidegate::{connectors::KafkaSink, prelude::*};
-    /// let alerts = KafkaSink::<String>::string().topic("alerts").broker_timeout(Duration::from_secs(600));
+    /// let alerts = KafkaSink::<String>::string().topic("alerts").outage_timeout(Duration::from_secs(600));
     /// ```
-    pub fn broker_timeout(mut self, timeout: Duration) -> Self {
-        self.settings.broker_timeout = timeout;
+    pub fn outage_timeout(mut self, timeout: Duration) -> Self {
+        self.settings.outage_timeout = timeout;
         self
+    }
+
+    /// Does the same as [`Self::outage_timeout`].
+    #[deprecated(note = "all connectors call it `outage_timeout`")]
+    pub fn broker_timeout(self, timeout: Duration) -> Self {
+        self.outage_timeout(timeout)
     }
 
     /// Names the compacted topic that records the progress of exactly-once output. It has one partition, belongs to

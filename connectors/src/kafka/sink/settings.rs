@@ -54,7 +54,7 @@ pub(super) struct SinkSettings {
     pub(super) partitioner: Option<Partitioner>,
     pub(super) prefix: String,
     pub(super) transaction_timeout: Duration,
-    pub(super) broker_timeout: Duration,
+    pub(super) outage_timeout: Duration,
     pub(super) progress_topic: Option<String>,
     pub(super) allow_reemit: bool,
     pub(super) clamp_timestamps: bool,
@@ -78,7 +78,7 @@ impl Default for SinkSettings {
             partitioner: None,
             prefix: String::new(),
             transaction_timeout: MAX_TRANSACTION_TIMEOUT,
-            broker_timeout: outage::DEFAULT_BROKER_TIMEOUT,
+            outage_timeout: outage::DEFAULT_BROKER_TIMEOUT,
             progress_topic: None,
             allow_reemit: false,
             clamp_timestamps: false,
@@ -142,7 +142,7 @@ impl SinkSettings {
         // Without idempotence, a retry can duplicate records or change their order.
         let idempotent = is_guaranteed && !self.has_weak_acks();
         let unacknowledged = self.max_unacknowledged.map(|n| n.to_string());
-        let timeout = self.broker_timeout.as_millis().max(1).to_string();
+        let timeout = self.outage_timeout.as_millis().max(1).to_string();
         let queue_kbytes = self.queue_kbytes.to_string();
         let mut defaults = vec![
             ("linger.ms", "5"),
@@ -269,9 +269,9 @@ impl SinkSettings {
                 ".max_unacknowledged(0) lets nothing be sent; allow at least 1",
             ));
         }
-        if self.broker_timeout.is_zero() {
+        if self.outage_timeout.is_zero() {
             return Err(KafkaError::Missing(
-                ".broker_timeout(..) of nothing gives up before any broker can answer",
+                ".outage_timeout(..) of nothing gives up before any broker can answer",
             ));
         }
         if self.partitioner.is_some() && self.client.get("partitioner").is_some() {

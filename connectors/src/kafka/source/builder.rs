@@ -28,7 +28,7 @@ pub struct KafkaSourceBuilder<D> {
     on_error: OnError,
     discovery: Option<Duration>,
     start_timeout: Duration,
-    broker_timeout: Duration,
+    outage_timeout: Duration,
     max_poll_records: Option<usize>,
 }
 
@@ -69,7 +69,7 @@ impl<D: Deserializer> KafkaSourceBuilder<D> {
             on_error: OnError::Fail,
             discovery: Some(DEFAULT_DISCOVERY_INTERVAL),
             start_timeout: DEFAULT_START_TIMEOUT,
-            broker_timeout: outage::DEFAULT_BROKER_TIMEOUT,
+            outage_timeout: outage::DEFAULT_BROKER_TIMEOUT,
             max_poll_records: None,
         }
     }
@@ -248,7 +248,7 @@ impl<D: Deserializer> KafkaSourceBuilder<D> {
             on_error: self.on_error,
             discovery: self.discovery,
             start_timeout: self.start_timeout,
-            broker_timeout: self.broker_timeout,
+            outage_timeout: self.outage_timeout,
             max_poll_records: self.max_poll_records,
         }
     }
@@ -283,12 +283,18 @@ impl<D: Deserializer> KafkaSourceBuilder<D> {
     /// ```
     /// # use tidegate::{connectors::KafkaSource, prelude::*};
     /// let orders = KafkaSource::string().bootstrap_servers("localhost:9092").topic("orders");
-    /// assert!(orders.clone().broker_timeout(Duration::from_secs(600)).build().is_ok());
-    /// assert!(orders.broker_timeout(Duration::ZERO).build().is_err(), "no broker could answer in time");
+    /// assert!(orders.clone().outage_timeout(Duration::from_secs(600)).build().is_ok());
+    /// assert!(orders.outage_timeout(Duration::ZERO).build().is_err(), "no broker could answer in time");
     /// ```
-    pub fn broker_timeout(mut self, timeout: Duration) -> Self {
-        self.broker_timeout = timeout;
+    pub fn outage_timeout(mut self, timeout: Duration) -> Self {
+        self.outage_timeout = timeout;
         self
+    }
+
+    /// Does the same as [`Self::outage_timeout`].
+    #[deprecated(note = "all connectors call it `outage_timeout`")]
+    pub fn broker_timeout(self, timeout: Duration) -> Self {
+        self.outage_timeout(timeout)
     }
 
     /// Encrypts the connections to the brokers.
@@ -356,9 +362,9 @@ impl<D: Deserializer> KafkaSourceBuilder<D> {
                  look for no new partitions",
             ));
         }
-        if self.broker_timeout.is_zero() {
+        if self.outage_timeout.is_zero() {
             return Err(KafkaError::Missing(
-                ".broker_timeout(..) of nothing gives up before any broker can answer",
+                ".outage_timeout(..) of nothing gives up before any broker can answer",
             ));
         }
 
@@ -385,7 +391,7 @@ impl<D: Deserializer> KafkaSourceBuilder<D> {
             servers: self.client.servers().to_owned(),
             group: GroupAccess::new(group),
             commits_offsets: self.group_id.is_some(),
-            broker_timeout: self.broker_timeout,
+            outage_timeout: self.outage_timeout,
             prefetch: Prefetch::new(&self.client),
             config,
             deserializer: self.deserializer,

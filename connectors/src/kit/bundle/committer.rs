@@ -2,22 +2,21 @@
 
 use super::committable::find_bundles;
 use super::{Bundle, Cause, Committable, Segment, Target};
+use crate::kit::client::Client;
 use crate::kit::failpoints::failpoint;
 use crate::kit::outage::{ExternalSystem, Outage};
-use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, unbounded};
+use crossbeam_channel::{Receiver, Sender, unbounded};
 use std::convert::Infallible;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tidegate_engine::build::OpenContext;
-use tidegate_engine::error::{Error, ErrorKind, Result, catch};
+use tidegate_engine::error::{Error, Result, catch};
 use tidegate_engine::metrics::Counter;
 use tidegate_engine::sink::Inherited;
-
-const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 const TARGET: ExternalSystem = ExternalSystem {
     name: "the target of a sink",
     no_server: "nothing at",
-    timeout_option: ".commit_timeout(..)",
+    timeout_option: ".outage_timeout(..)",
 };
 
 /// A subtask's handle to the thread. Dropping it stops the thread after its current request.
@@ -39,7 +38,7 @@ impl Committer {
     ) -> Result<Self> {
         let (bundles, queue) = unbounded::<Bundle>();
         let (sender, results) = unbounded();
-        let (_alive, dropped) = unbounded();
+        let (_alive, closed) = unbounded();
 
         let metrics = context.metrics().add_group("bundles");
         let outage = Outage::with_system(
@@ -50,8 +49,7 @@ impl Committer {
             Some(context.stats()),
         );
         let progress = Progress {
-            outage,
-            dropped,
+            client: Client { outage, closed },
             files: metrics.counter("files"),
             bytes: metrics.counter("file.bytes"),
         };
@@ -131,48 +129,19 @@ fn publish_inherited(
     Ok(())
 }
 
-/// The most time of a failed step that counts as an outage: that of one request with its retries. A longer step had answers,
-/// like the scan of a large table.
-const MAX_SILENCE_OF_STEP: Duration = Duration::from_secs(60);
-
 /// The services of the thread for its target.
 pub(crate) struct Progress {
-    outage: Outage,
-    dropped: Receiver<Infallible>,
+    pub client: Client,
     files: Counter,
     bytes: Counter,
 }
 
 impl Progress {
     /// Repeats a step while it fails for external reasons, until the timeout.
-    pub fn retry<R>(&self, mut step: impl FnMut() -> Result<R>) -> Result<R> {
-        self.pause(Duration::ZERO)?;
-        loop {
-            let began = Instant::now();
-            match step() {
-                Err(error) if error.kind() == ErrorKind::External => {
-                    let silence = began.elapsed().min(MAX_SILENCE_OF_STEP);
-                    self.outage.unanswered(silence, &format!(": {error}"))
-                }
-                result => {
-                    self.outage.answered();
-                    return result;
-                }
-            }
-
-            if let Some(error) = self.outage.timeout_error() {
-                return Err(error);
-            }
-            self.pause(RETRY_DELAY)?;
-        }
-    }
-
-    /// Waits for a while. Fails as soon as the subtask has ended.
-    pub fn pause(&self, time: Duration) -> Result {
-        match self.dropped.recv_timeout(time) {
-            Err(RecvTimeoutError::Timeout) => Ok(()),
-            _ => Err(Error::cancelled("the subtask has ended")),
-        }
+    pub fn retry<R>(&self, step: impl FnMut() -> Result<R>) -> Result<R> {
+        // Once the subtask has ended, the next attempt publishes its bundles.
+        self.client.pause(Duration::ZERO)?;
+        self.client.run("publish rows", step)
     }
 
     pub fn count_file(&self, bytes: u64) {

@@ -1,20 +1,16 @@
 //! The access of one of the source's threads to the database.
 
 use super::Settings;
-use crate::kit::outage::{ExternalSystem, Outage};
+use crate::kit::outage::Outage;
 use crate::postgres::connection::{Connection, POSTGRES, Session};
 use crate::postgres::failure::{Failure, address};
 use crate::postgres::server::Server;
-use crossbeam_channel::{Receiver, RecvTimeoutError};
+use crossbeam_channel::Receiver;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::error::{Error, Result};
-use tidegate_engine::metrics::Gauge;
-
-const SYSTEM: ExternalSystem =
-    ExternalSystem { timeout_option: ".database_timeout(..)", ..POSTGRES };
 
 /// Each clone has its own connection.
 #[derive(Clone)]
@@ -22,32 +18,21 @@ pub(super) struct Database {
     pub settings: Arc<Settings>,
     pub server: Server,
     connection: Connection,
-    /// Disconnected once the reader is dropped.
-    closed: Receiver<Infallible>,
 }
 
 impl Database {
     pub fn new(settings: &Settings, closed: Receiver<Infallible>) -> Result<Self> {
         settings.check()?;
         let server = Server::of_url(&settings.url)?;
-        let outage = Outage::with_system(
-            SYSTEM,
-            &address(&server.config),
-            settings.timeout,
-            Gauge::default(),
-            None,
-        );
-
-        let connection =
-            Connection::new(server.clone(), settings.timeout, closed.clone()).with_outage(outage);
-        Ok(Database { settings: Arc::new(settings.clone()), server, connection, closed })
+        let connection = Connection::new(server.clone(), settings.timeout, closed);
+        Ok(Database { settings: Arc::new(settings.clone()), server, connection })
     }
 
     /// Returns the timer for outages of the log. A server may refuse to send it while it answers queries.
     pub fn log_outage(&self, context: &OpenContext<'_>) -> Outage {
         let gauge = context.metrics().add_group("postgres").gauge("silence.seconds");
         Outage::with_system(
-            SYSTEM,
+            POSTGRES,
             &address(&self.server.config),
             self.settings.timeout,
             gauge,
@@ -77,7 +62,7 @@ impl Database {
     pub fn explain(&self, failure: Failure) -> Error {
         if failure.is_conflict() {
             return Error::external(format_args!(
-                "could not {}: {}; end the transaction that locks the table, or raise .database_timeout(..)",
+                "could not {}: {}; end the transaction that locks the table, or raise .outage_timeout(..)",
                 self.settings.action(),
                 failure.cause()
             ));
@@ -87,10 +72,7 @@ impl Database {
 
     /// Waits for a while. Fails as soon as the reader is dropped.
     pub fn pause(&self, time: Duration) -> Result {
-        match self.closed.recv_timeout(time) {
-            Err(RecvTimeoutError::Timeout) => Ok(()),
-            _ => Err(Error::cancelled("the subtask has ended")),
-        }
+        self.connection.client.pause(time)
     }
 
     /// Starts a thread with a connection of its own.

@@ -6,6 +6,7 @@ use super::position::{History, Place, Position, TablePosition};
 use super::slot::{Slot, Trouble};
 use super::values::TEXT_SETTINGS;
 use super::{link, publication};
+use crate::kit::client::retry_delay;
 use crate::kit::outage::Outage;
 use crate::postgres::statements::quote;
 use pgwire_replication::{Lsn, ReplicationClient, ReplicationConfig, ReplicationEvent};
@@ -32,8 +33,6 @@ const BUFFERED_EVENTS: usize = 64;
 
 const CONFIRM_INTERVAL: Duration = Duration::from_millis(250);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
-const FIRST_RETRY_DELAY: Duration = Duration::from_millis(10);
-const MAX_RETRY_DELAY: Duration = Duration::from_secs(2);
 /// The time for which the job waits for a slot that somebody else has.
 const IN_USE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -179,15 +178,8 @@ impl Feed {
                 Trouble::Refused(reason) => return Err(settings.refuse(reason)),
             }
 
-            if let Some(error) = self.outlet.outage.timeout_error() {
-                return Err(Error::external(format_args!(
-                    "could not {}: {}",
-                    settings.action(),
-                    error.message()
-                )));
-            }
-            self.database
-                .pause(MAX_RETRY_DELAY.min(FIRST_RETRY_DELAY * 2_u32.saturating_pow(self.tries)))?;
+            self.outlet.outage.check(settings.action())?;
+            self.database.pause(retry_delay(self.tries))?;
             self.tries += 1;
         }
     }

@@ -64,7 +64,7 @@ fn crash_server(name: &str, commit_timeout: Duration) {
     let most = number("TIDEGATE_KILLS").unwrap_or(2).min(20);
     let mut dice = Dice::new("crashes of PostgreSQL");
     let table = schema.table("numbers", "n bigint, text text");
-    let sink = schema.sink(&table).commit_timeout(commit_timeout);
+    let sink = schema.sink(&table).outage_timeout(commit_timeout);
     let (mut env, _folder) = numbers(sink, COUNT as f64 / (3 * most) as f64, 0);
     let checkpointing = env.run_settings_mut().checkpointing.as_mut();
     checkpointing.expect("it was set").restart =

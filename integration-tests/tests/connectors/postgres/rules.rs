@@ -169,7 +169,7 @@ fn rows_may_refer_to_those_of_another_sink() {
             checkpointing.expect("it was set").restart =
                 RestartStrategy::FixedDelay { attempts: 1_000, delay: Duration::from_millis(1) };
         }
-        let sink = |table: &str| schema.sink(table).commit_timeout(timeout);
+        let sink = |table: &str| schema.sink(table).outage_timeout(timeout);
         let numbers = Generator::new(COUNT, number).per_second(4_000.0);
         let numbers = env.source("numbers", numbers);
         let numbers = numbers.filter(move |number| !corrected || number.n != BAD);

@@ -30,7 +30,7 @@ fn numbers(
         .topic(&topic.name)
         .exactly_once(&topic.name)
         .progress_topic(format!("{}-progress", topic.name))
-        .broker_timeout(Duration::from_secs(5));
+        .outage_timeout(Duration::from_secs(5));
     let generator = Generator::new(count, |n: u64| n.to_string()).per_second(rate);
     env.source("numbers", generator).sink("out", sink.build().expect("it is sound")).uid("out");
     let job = env.start("numbers").expect("it starts");

@@ -3,13 +3,14 @@
 use super::Version;
 use crate::files::source::listing::READ_TIMEOUT;
 use crate::kit::bucket::{Bucket, runtime, wait};
+use crate::kit::client::retry_delay;
 use bytes::Bytes;
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use tokio::task::JoinHandle;
 
 /// The size of the first request after a seek, which may only look for a header or a line's end.
@@ -17,8 +18,6 @@ const PROBE_BYTES: u64 = 256 << 10;
 /// The size of the requests that follow, and the number of them that are under way.
 const RANGE_BYTES: u64 = 2 << 20;
 const RANGES_AHEAD: usize = 4;
-
-const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 thread_local! {
     /// The first bytes of the latest object. A source opens each file several times to find its form.
@@ -34,6 +33,7 @@ struct Object {
 impl Object {
     async fn fetch(self: Arc<Self>, range: Range<u64>) -> io::Result<Bytes> {
         let began = Instant::now();
+        let mut retries = 0;
         loop {
             match self.bucket.fetch(&self.url, Some(range.clone()), self.version.etag.clone()).await
             {
@@ -45,7 +45,8 @@ impl Object {
                         && began.elapsed() < READ_TIMEOUT =>
                 {
                     tracing::warn!(%error, "could not read {}; the job waits", self.url);
-                    tokio::time::sleep(RETRY_DELAY).await;
+                    tokio::time::sleep(retry_delay(retries)).await;
+                    retries += 1;
                 }
                 result => return result,
             }

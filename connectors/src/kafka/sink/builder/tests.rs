@@ -39,7 +39,7 @@ fn presets_set_their_properties_and_user_properties_override_them() {
             assert_eq!(plain.get(name), Some(*value), "{name}");
             assert_eq!(transactional.get(name), Some(*value), "{name}");
         }
-        // With librdkafka's default, retries end with `broker_timeout`.
+        // With librdkafka's default, retries end with `outage_timeout`.
         assert_eq!(plain.get("retries"), None);
         assert_eq!(transactional.get("retries"), None);
         assert_eq!(plain.get("acks"), Some("all"));

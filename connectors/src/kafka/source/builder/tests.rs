@@ -10,8 +10,8 @@ fn refusal<D: Deserializer>(builder: KafkaSourceBuilder<D>) -> String {
 fn build_refuses_missing_and_contradictory_settings() {
     let local = || KafkaSource::string().bootstrap_servers("localhost:9092");
     assert!(refusal(local()).contains(".topic("));
-    let zero_timeout = local().topic("a").broker_timeout(Duration::ZERO);
-    assert!(refusal(zero_timeout).contains("broker_timeout"));
+    let zero_timeout = local().topic("a").outage_timeout(Duration::ZERO);
+    assert!(refusal(zero_timeout).contains("outage_timeout"));
     let zero_interval = local().topic("a").discovery_interval(Duration::ZERO);
     assert!(refusal(zero_interval).contains("discovery_interval"));
     assert_eq!(refusal(local().topic("a").discovery_interval(None)), "");

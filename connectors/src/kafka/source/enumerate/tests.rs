@@ -11,7 +11,7 @@ use tidegate_engine::metrics::{Gauge, MetricGroup};
 /// Creates the discovery of a source with one subtask.
 fn enumerator(builder: KafkaSourceBuilder<Text>, restored: Option<Restored>) -> Enumerator {
     let source = builder.build().unwrap();
-    let outage = Outage::new(&source.servers, source.broker_timeout, Gauge::default(), None);
+    let outage = Outage::new(&source.servers, source.outage_timeout, Gauge::default(), None);
     let listener = Listener::new(outage, source.group.clone());
     let contact = listener.contact();
     let consumer: Consumer = source.config.create_with_context(listener).unwrap();
