@@ -18,6 +18,7 @@ mod table;
 
 use crate::files::parquet::rows::ArrowRows;
 use crate::format::columns::schema::columns_of;
+use crate::kit::Tls;
 use crate::kit::bundle::{BundleWriter, COMMIT_TIMEOUT, Committable, Committer, Limits};
 use crate::kit::dead_letters::OnError;
 use catalog::{Access, Catalog, Login};
@@ -70,6 +71,12 @@ impl IcebergSink {
     /// Chooses a warehouse, in catalogs that have several.
     pub fn warehouse(mut self, name: impl Into<String>) -> Self {
         self.access.warehouse = Some(name.into());
+        self
+    }
+
+    /// Sets the authorities to trust and the client's certificate, for the catalog and the issuer of its tokens.
+    pub fn tls(mut self, tls: Tls) -> Self {
+        self.access.tls = tls;
         self
     }
 

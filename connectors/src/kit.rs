@@ -9,6 +9,8 @@ pub(crate) mod client;
 pub mod dead_letters;
 pub(crate) mod dns;
 pub(crate) mod failpoints;
+#[cfg(feature = "http-client")]
+pub(crate) mod http;
 #[doc(hidden)]
 pub mod late_type;
 pub(crate) mod letter_line;
@@ -17,6 +19,9 @@ pub mod lookup_cache;
 pub(crate) mod outage;
 #[cfg(test)]
 pub(crate) mod testing;
+mod tls;
 pub mod transactional;
 pub(crate) mod upsert_keys;
 pub(crate) mod writer_thread;
+
+pub use tls::Tls;

@@ -17,6 +17,7 @@ pub(super) use schemas::RegisteredSchema;
 pub use writing::Subject;
 pub(super) use writing::{Registration, check_fields};
 
+use crate::kit::Tls;
 use client::{Credentials, Settings};
 use fetcher::Fetcher;
 use std::fmt;
@@ -59,18 +60,25 @@ impl SchemaRegistry {
         self.with(|settings| settings.credentials = Some(Credentials::Bearer(token.into())))
     }
 
+    /// Sets the authorities to trust, and the client's certificate.
+    pub fn tls(self, tls: Tls) -> Self {
+        self.with(|settings| settings.tls = tls)
+    }
+
     /// Trusts the authorities in a PEM file instead of those of the system.
+    #[deprecated(note = "use `.tls(Tls::new().authority(..))`")]
     pub fn ca_file(self, path: impl Into<PathBuf>) -> Self {
-        self.with(|settings| settings.ca_file = Some(path.into()))
+        self.with(|settings| settings.tls.authority = Some(path.into()))
     }
 
     /// Authenticates with a certificate and its key, both as PEM files.
+    #[deprecated(note = "use `.tls(Tls::new().certificate(..))`")]
     pub fn client_certificate(
         self,
         certificate: impl Into<PathBuf>,
         key: impl Into<PathBuf>,
     ) -> Self {
-        self.with(|settings| settings.identity = Some([certificate.into(), key.into()]))
+        self.with(|settings| settings.tls.certificate = Some((certificate.into(), key.into())))
     }
 
     /// Sets the length of schema ids in messages: 4 by default, or 8 as for the serializers of Apicurio 2.

@@ -3,6 +3,7 @@
 use super::connection::{Connection, Message, Settings};
 use super::error::{HttpError, is_transient, retry_after};
 use super::{DEFAULT_RETRIES, FIRST_RETRY_DELAY, MAX_ANSWER_BYTES, MAX_RETRY_DELAY};
+use crate::kit::Tls;
 use crate::mapping::json_out;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -83,12 +84,19 @@ impl<T: Serialize> HttpClient<T> {
                 url: url.into(),
                 method: "POST".to_owned(),
                 headers: Vec::new(),
+                tls: Tls::new(),
                 allow_local: false,
                 max_answer_bytes: MAX_ANSWER_BYTES,
             },
             key: None,
             connection: OnceLock::new(),
         }
+    }
+
+    /// Sets the authorities to trust, and the client's certificate.
+    pub fn tls(mut self, tls: Tls) -> Self {
+        self.settings.tls = tls;
+        self
     }
 
     /// Sets the method.

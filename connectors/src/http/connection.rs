@@ -4,7 +4,8 @@ use super::address::{self, PublicResolver};
 use super::error::HttpError;
 use super::unanswered::UnansweredKeys;
 use super::{HttpAnswer, MAX_ANSWER_BYTES};
-use crate::kit::dns::CachingResolver;
+use crate::kit::Tls;
+use crate::kit::http::client_for;
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::fmt::rfc2822::DateTimeParser;
@@ -41,6 +42,7 @@ pub(super) struct Settings {
     pub(super) method: String,
     /// Names and values; never shown, because they may be secrets.
     pub(super) headers: Vec<(String, String)>,
+    pub(super) tls: Tls,
     pub(super) allow_local: bool,
     pub(super) max_answer_bytes: usize,
 }
@@ -124,22 +126,15 @@ impl Settings {
             HttpError::permanent(format_args!("invalid HTTP method '{method}'; use POST"))
         })?;
 
-        // An error means that a provider is installed already, and any is good.
-        drop(rustls::crypto::ring::default_provider().install_default());
-        let mut client = Client::builder()
-            .user_agent(concat!("tidegate/", env!("CARGO_PKG_VERSION")))
+        let mut client = client_for(&[url.as_str()], &self.tls)
+            .map_err(|need| HttpError::permanent(format_args!("{} {need}", shown(&url))))?
             // A redirect could lead to another service, which would then get the record.
             .redirect(Policy::none())
             // A proxy would resolve names itself, past the check of addresses.
             .no_proxy()
-            .dns_resolver(CachingResolver)
             .tcp_nodelay(true);
         if !self.allow_local {
             client = client.dns_resolver(PublicResolver);
-        }
-        if url.scheme() == "http" {
-            // Without TLS, a machine needs no certificates.
-            client = client.tls_certs_only([]);
         }
         let client = client.build().map_err(|error| HttpError::connection(&shown(&url), &error))?;
 

@@ -1,13 +1,13 @@
 //! Requests to a REST catalog about one table. All of them block.
 
 use super::table::Table;
+use crate::kit::Tls;
 use crate::kit::bucket::{explained, wait};
-use crate::kit::dns::CachingResolver;
+use crate::kit::http::{body_of, client_for, root_cause};
 use http::{Method, Request, header};
 use object_store::aws::{AwsAuthorizer, AwsCredentialProvider};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 use serde_json::{Value, json};
-use std::sync::Arc;
 use std::time::Duration;
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::location::without_login;
@@ -42,6 +42,7 @@ pub(super) struct Access {
     pub table: String,
     pub warehouse: Option<String>,
     pub login: Login,
+    pub tls: Tls,
     pub scope: Option<String>,
     pub token_url: Option<String>,
 }
@@ -112,11 +113,10 @@ impl Catalog {
             )));
         }
 
-        // An error means that a provider is already installed, and any provider works.
-        drop(rustls::crypto::ring::default_provider().install_default());
-        let client = reqwest::Client::builder()
-            .timeout(REQUEST_TIMEOUT)
-            .dns_resolver(Arc::new(CachingResolver));
+        // A catalog may redirect to any URL.
+        let client = client_for(&[], &access.tls)
+            .map_err(|need| Error::user(format_args!("the catalog at {url} {need}")))?
+            .timeout(REQUEST_TIMEOUT);
         let client = if is_local(url) { client.no_proxy() } else { client };
 
         let is_signed = matches!(access.login, Login::Amazon { .. });
@@ -295,15 +295,10 @@ impl Catalog {
             let request = request.try_into().map_err(Error::user)?;
             let mut response = self.client.execute(request).await.map_err(unanswered)?;
 
-            let mut body = Vec::new();
-            while let Some(chunk) = response.chunk().await.map_err(unanswered)? {
-                body.extend_from_slice(&chunk);
-                if body.len() > MAX_ANSWER_BYTES {
-                    return Err(Error::user(
-                        "the answer has more than 256 MiB; expire old snapshots",
-                    ));
-                }
-            }
+            let body = body_of(&mut response, MAX_ANSWER_BYTES).await.map_err(unanswered)?;
+            let body = body.ok_or_else(|| {
+                Error::user("the answer has more than 256 MiB; expire old snapshots")
+            })?;
             Ok(Answer { status: response.status().as_u16(), body })
         };
         wait(answer).map_err(Error::external)?
@@ -323,9 +318,6 @@ impl Catalog {
 }
 
 fn unanswered(error: reqwest::Error) -> Error {
-    let mut cause: &dyn std::error::Error = &error;
-    while let Some(source) = cause.source() {
-        cause = source;
-    }
+    let cause = root_cause(&error);
     Error::external(format_args!("{cause}; check the URL, and that the catalog runs"))
 }

@@ -6,7 +6,10 @@ use rdkafka::config::{ClientConfig, RDKafkaLogLevel};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::RangeInclusive;
+use std::path::Path;
 use tidegate_engine::error::Error;
+
+pub use crate::kit::Tls;
 
 /// Default of `socket.timeout.ms`. Brokers wait as long for their replicas by default.
 const RESPONSE_TIMEOUT_MS: u64 = 30_000;
@@ -64,55 +67,6 @@ impl fmt::Debug for KafkaError {
 impl From<KafkaError> for Error {
     fn from(error: KafkaError) -> Error {
         Error::user(error)
-    }
-}
-
-/// TLS settings: the authorities to trust and, if brokers ask for one, the client's certificate. All files are PEM.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Tls {
-    authority: Option<String>,
-    certificate: Option<(String, String)>,
-}
-
-impl Tls {
-    /// Trusts the authorities that the system trusts.
-    ///
-    /// ```
-    /// use tidegate::connectors::{KafkaSource, kafka::Tls};
-    ///
-    /// let payments = KafkaSource::string().bootstrap_servers("kafka:9093").topic("payments");
-    /// assert!(payments.tls(Tls::new()).build().is_ok());
-    /// ```
-    pub fn new() -> Self {
-        Tls::default()
-    }
-
-    /// Trusts only the authorities in this file. `build()` fails if it can't be read.
-    ///
-    /// ```
-    /// use tidegate::connectors::{KafkaSource, kafka::Tls};
-    ///
-    /// let payments = KafkaSource::string().bootstrap_servers("kafka:9093").topic("payments");
-    /// let error = payments.tls(Tls::new().authority("missing/ca.pem")).build().unwrap_err();
-    /// assert!(error.to_string().starts_with("property 'ssl.ca.location'"));
-    /// ```
-    pub fn authority(mut self, path: impl Into<String>) -> Self {
-        self.authority = Some(path.into());
-        self
-    }
-
-    /// Authenticates the client with a certificate and its private key.
-    ///
-    /// ```no_run
-    /// use tidegate::connectors::{KafkaSource, kafka::Tls};
-    ///
-    /// let tls = Tls::new().authority("ca.pem").certificate("client.pem", "client.key");
-    /// let payments = KafkaSource::string().bootstrap_servers("kafka:9093").topic("payments").tls(tls).build()?;
-    /// # Ok::<(), tidegate::connectors::kafka::KafkaError>(())
-    /// ```
-    pub fn certificate(mut self, path: impl Into<String>, key_path: impl Into<String>) -> Self {
-        self.certificate = Some((path.into(), key_path.into()));
-        self
     }
 }
 
@@ -441,7 +395,8 @@ impl ClientSettings {
 
         if let Some(tls) = &self.tls {
             // librdkafka opens these files only when it creates a client. A missing one must fail `build()`.
-            let mut file = |name: &'static str, path: &'a str| {
+            let mut file = |name: &'static str, path: &'a Path| {
+                let path = path.to_str().expect("it was given as text");
                 std::fs::File::open(path).map_err(|error| {
                     KafkaError::property(name, format_args!("can't read {path}: {error}"))
                 })?;

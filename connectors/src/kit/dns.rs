@@ -21,11 +21,10 @@ pub(crate) fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
 }
 
 /// Calls [`resolve`] for HTTP clients.
-#[cfg(any(feature = "http", feature = "s3", feature = "schema-registry"))]
 #[derive(Debug)]
 pub(crate) struct CachingResolver;
 
-#[cfg(any(feature = "http", feature = "iceberg", feature = "schema-registry"))]
+#[cfg(feature = "http-client")]
 impl reqwest::dns::Resolve for CachingResolver {
     fn resolve(&self, name: reqwest::dns::Name) -> reqwest::dns::Resolving {
         Box::pin(async {

@@ -1,12 +1,11 @@
 //! Blocking requests to a schema registry. If one of its URLs doesn't answer, the next one gets the request.
 
-use crate::kit::dns::CachingResolver;
+use crate::kit::Tls;
+use crate::kit::http::{client_for, root_cause, unusable};
 use reqwest::header::CONTENT_TYPE;
-use reqwest::{Certificate, Identity, Url, blocking};
+use reqwest::{Url, blocking};
 use serde_json::Value;
 use std::io::Read;
-use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 use tidegate_engine::error::{Error, Result};
 
@@ -62,9 +61,7 @@ pub(super) enum Credentials {
 pub(super) struct Settings {
     urls: String,
     pub credentials: Option<Credentials>,
-    pub ca_file: Option<PathBuf>,
-    /// The files of a certificate and its key.
-    pub identity: Option<[PathBuf; 2]>,
+    pub tls: Tls,
     pub id_bytes: usize,
     /// `true` if the ids in messages are the global ones of Apicurio; `None` if the user has not said.
     pub has_global_ids: Option<bool>,
@@ -78,8 +75,7 @@ impl Settings {
         Settings {
             urls: urls.to_owned(),
             credentials: None,
-            ca_file: None,
-            identity: None,
+            tls: Tls::new(),
             id_bytes: 4,
             has_global_ids: None,
             is_apicurio: urls.contains(APICURIO_PATH),
@@ -177,34 +173,12 @@ impl Client {
             ));
         }
 
-        let read = |path: &PathBuf| {
-            std::fs::read(path)
-                .map_err(|error| Failure::Invalid(format!("needs {}: {error}", path.display())))
-        };
-        let unusable = |error| {
-            Failure::Invalid(format!("needs valid certificates as PEM: {}", root_cause(&error)))
-        };
-
-        // An error means that a provider is installed already, and any is good.
-        drop(rustls::crypto::ring::default_provider().install_default());
-        let mut builder =
-            blocking::Client::builder().no_proxy().dns_resolver(Arc::new(CachingResolver));
-        if let Some(path) = &settings.ca_file {
-            builder = builder
-                .tls_certs_only(Certificate::from_pem_bundle(&read(path)?).map_err(unusable)?);
-        } else if urls.iter().all(|url| url.scheme() == "http") {
-            // Small systems lack the certificates of public authorities.
-            builder = builder.tls_certs_only([]);
-        }
-        if let Some([certificate, key]) = &settings.identity {
-            builder = builder.identity(
-                Identity::from_pem(&[read(certificate)?, read(key)?].join(&b'\n'))
-                    .map_err(unusable)?,
-            );
-        }
+        let texts: Vec<_> = urls.iter().map(Url::as_str).collect();
+        let builder = client_for(&texts, &settings.tls).map_err(Failure::Invalid)?;
+        let http = blocking::ClientBuilder::from(builder.no_proxy()).build();
 
         Ok(Client {
-            http: builder.build().map_err(unusable)?,
+            http: http.map_err(|error| Failure::Invalid(unusable(error)))?,
             urls,
             credentials: settings.credentials.clone(),
             is_apicurio: settings.is_apicurio,
@@ -285,8 +259,4 @@ pub(super) fn too_large() -> Failure {
         "has sent more than {} MB, {MAX_REFERENCES} references or {MAX_REFERENCE_DEPTH} levels of them",
         MAX_SCHEMA_BYTES >> 20
     ))
-}
-
-fn root_cause(error: &dyn std::error::Error) -> String {
-    error.source().map_or_else(|| error.to_string(), root_cause)
 }

@@ -1,0 +1,52 @@
+//! The settings of TLS, which connectors share.
+
+use std::path::PathBuf;
+
+/// TLS settings: the authorities to trust and, if servers ask for one, the client's certificate. All files are PEM.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Tls {
+    pub(crate) authority: Option<PathBuf>,
+    pub(crate) certificate: Option<(PathBuf, PathBuf)>,
+}
+
+impl Tls {
+    /// Trusts the authorities that the system trusts.
+    ///
+    /// ```
+    /// use tidegate::connectors::{KafkaSource, Tls};
+    ///
+    /// let payments = KafkaSource::string().bootstrap_servers("kafka:9093").topic("payments");
+    /// assert!(payments.tls(Tls::new()).build().is_ok());
+    /// ```
+    pub fn new() -> Self {
+        Tls::default()
+    }
+
+    /// Trusts only the authorities in this file. The job doesn't start if it can't be read.
+    ///
+    /// ```
+    /// use tidegate::connectors::{KafkaSource, Tls};
+    ///
+    /// let payments = KafkaSource::string().bootstrap_servers("kafka:9093").topic("payments");
+    /// let error = payments.tls(Tls::new().authority("missing/ca.pem")).build().unwrap_err();
+    /// assert!(error.to_string().starts_with("property 'ssl.ca.location'"));
+    /// ```
+    pub fn authority(mut self, path: impl Into<String>) -> Self {
+        self.authority = Some(PathBuf::from(path.into()));
+        self
+    }
+
+    /// Authenticates the client with a certificate and its private key.
+    ///
+    /// ```no_run
+    /// use tidegate::connectors::{KafkaSource, Tls};
+    ///
+    /// let tls = Tls::new().authority("ca.pem").certificate("client.pem", "client.key");
+    /// let payments = KafkaSource::string().bootstrap_servers("kafka:9093").topic("payments").tls(tls).build()?;
+    /// # Ok::<(), tidegate::connectors::kafka::KafkaError>(())
+    /// ```
+    pub fn certificate(mut self, path: impl Into<String>, key_path: impl Into<String>) -> Self {
+        self.certificate = Some((PathBuf::from(path.into()), PathBuf::from(key_path.into())));
+        self
+    }
+}
