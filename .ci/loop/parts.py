@@ -135,9 +135,9 @@ PARTS = [
     Part(
         "broker-faults",
         Stage.SYSTEMS,
-        integration("kafka", "broker_faults::"),
+        integration("kafka", "broker_faults::", "tokens::"),
         ["kafka"],
-        paths="^connectors/src/kafka/sink|/kafka/(broker_faults|topics|worker)",
+        paths="^connectors/src/kafka/sink|/kafka/(broker_faults|tokens|topics|worker)",
     ),
     Part(
         "registry",

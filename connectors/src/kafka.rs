@@ -5,11 +5,13 @@
 mod admin;
 pub mod client;
 mod client_errors;
+mod config;
 mod names;
 mod outage;
 mod sample;
 pub mod sink;
 pub mod source;
+mod tokens;
 
 /// The client library of this connector, for programs that talk to a broker themselves.
 pub use rdkafka;
@@ -23,3 +25,6 @@ pub use sink::{
 pub use source::{
     ConsumerPreset, ConsumerRecord, Deserializer, EventTime, KafkaSource, StartingOffsets,
 };
+#[cfg(feature = "kafka-logins")]
+pub use tokens::oidc::Oidc;
+pub use tokens::{Token, TokenProvider};

@@ -25,7 +25,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Creates and deletes topics. Every call waits for its outcome, and fails if no broker answers.
 pub struct KafkaAdmin {
-    client: AdminClient<ClientErrors>,
+    client: Arc<AdminClient<ClientErrors>>,
     errors: ClientErrors,
     servers: String,
 }
@@ -50,13 +50,13 @@ impl KafkaAdmin {
     /// # Ok::<(), tidegate::connectors::kafka::KafkaError>(())
     /// ```
     pub fn new(settings: &ClientSettings) -> Result<Self, KafkaError> {
-        let mut config = settings.config(&[("client.id", "tidegate")], &[])?;
+        let mut config = settings.with_login(&[("client.id", "tidegate")], &[])?;
         // Otherwise a request for a missing topic would create it.
         config.set("allow.auto.create.topics", "false");
 
         let errors = ClientErrors::default();
         let client = config
-            .create_with_context(errors.clone())
+            .connect(errors.clone())
             .map_err(|error| KafkaError::Client(error.to_string()))?;
         Ok(KafkaAdmin { client, errors, servers: settings.servers().to_owned() })
     }

@@ -1,8 +1,13 @@
 //! Settings of a Kafka client: addresses, TLS, SASL and librdkafka's properties. Source and sink share them, and
 //! `build()` checks them before the job starts.
 
+mod sasl;
+
+use super::config::Config;
 use super::names::{canonical, not_by_property, refused};
+use super::tokens::properties::take_login;
 use rdkafka::config::{ClientConfig, RDKafkaLogLevel};
+use sasl::Proof;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -10,6 +15,7 @@ use std::path::Path;
 use tidegate_engine::error::Error;
 
 pub use crate::kit::Tls;
+pub use sasl::Sasl;
 
 /// Default of `socket.timeout.ms`. Brokers wait as long for their replicas by default.
 const RESPONSE_TIMEOUT_MS: u64 = 30_000;
@@ -67,66 +73,6 @@ impl fmt::Debug for KafkaError {
 impl From<KafkaError> for Error {
     fn from(error: KafkaError) -> Error {
         Error::user(error)
-    }
-}
-
-/// SASL credentials: a mechanism, a user name and a password.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Sasl {
-    mechanism: &'static str,
-    user: String,
-    password: String,
-}
-
-impl Sasl {
-    fn new(mechanism: &'static str, user: impl Into<String>, password: impl Into<String>) -> Self {
-        Sasl { mechanism, user: user.into(), password: password.into() }
-    }
-
-    /// Uses PLAIN, which sends the password itself. Use it together with [`Tls`] only.
-    ///
-    /// ```
-    /// use tidegate::connectors::{KafkaSource, kafka::{Sasl, Tls}};
-    ///
-    /// let payments = KafkaSource::string().bootstrap_servers("kafka:9095").topic("payments");
-    /// assert!(payments.tls(Tls::new()).sasl(Sasl::plain("alice", "secret")).build().is_ok());
-    /// ```
-    pub fn plain(user: impl Into<String>, password: impl Into<String>) -> Self {
-        Sasl::new("PLAIN", user, password)
-    }
-
-    /// Uses SCRAM-SHA-256, which never sends the password.
-    ///
-    /// ```
-    /// use tidegate::connectors::kafka::Sasl;
-    ///
-    /// let alice = Sasl::scram_sha_256("alice", "secret");
-    /// assert_eq!(format!("{alice:?}"), "Sasl(SCRAM-SHA-256 as alice)", "logs never show the password");
-    /// ```
-    pub fn scram_sha_256(user: impl Into<String>, password: impl Into<String>) -> Self {
-        Sasl::new("SCRAM-SHA-256", user, password)
-    }
-
-    /// Uses SCRAM-SHA-512, which never sends the password.
-    ///
-    /// ```
-    /// use tidegate::connectors::kafka::{ClientSettings, Sasl};
-    ///
-    /// let mut settings = ClientSettings::new();
-    /// settings.bootstrap_servers("kafka:9094");
-    /// settings.sasl(Sasl::scram_sha_512("alice", "secret"));
-    /// assert_eq!(settings.config(&[], &[])?.get("security.protocol"), Some("SASL_PLAINTEXT"));
-    /// # Ok::<(), tidegate::connectors::kafka::KafkaError>(())
-    /// ```
-    pub fn scram_sha_512(user: impl Into<String>, password: impl Into<String>) -> Self {
-        Sasl::new("SCRAM-SHA-512", user, password)
-    }
-}
-
-impl fmt::Debug for Sasl {
-    /// Leaves out the password.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Sasl({} as {})", self.mechanism, self.user)
     }
 }
 
@@ -212,7 +158,7 @@ impl ClientSettings {
         self.tls = Some(tls);
     }
 
-    /// Authenticates the client with a user name and a password.
+    /// Authenticates the client with a password or with tokens.
     ///
     /// ```
     /// use tidegate::connectors::kafka::{ClientSettings, Sasl, Tls};
@@ -354,6 +300,26 @@ impl ClientSettings {
         Ok(config)
     }
 
+    /// Returns the same as [`Self::config`], with the tokens that the login needs.
+    pub(crate) fn with_login(
+        &self,
+        defaults: &[(&str, &str)],
+        fixed: &[(&str, &str)],
+    ) -> Result<Config, KafkaError> {
+        let mut settings = self.clone();
+        let tokens = match self.sasl.as_ref().map(|sasl| &sasl.proof) {
+            Some(Proof::Tokens(tokens)) => Some(tokens.clone()),
+            Some(Proof::Password { .. }) => None,
+            None => take_login(&mut settings)?,
+        };
+        Ok(Config { properties: settings.config(defaults, fixed)?, tokens })
+    }
+
+    /// Removes a property, and returns its value.
+    pub(crate) fn remove(&mut self, name: &str) -> Option<String> {
+        self.properties.remove(canonical(name)).map(|(_, value)| value)
+    }
+
     fn check_servers(&self) -> Result<(), KafkaError> {
         if self.servers.trim().is_empty() {
             return Err(KafkaError::NoServers);
@@ -414,8 +380,10 @@ impl ClientSettings {
 
         if let Some(sasl) = &self.sasl {
             insert(("sasl.mechanism", sasl.mechanism));
-            insert(("sasl.username", &sasl.user));
-            insert(("sasl.password", &sasl.password));
+            if let Proof::Password { user, password } = &sasl.proof {
+                insert(("sasl.username", user));
+                insert(("sasl.password", password));
+            }
         }
         Ok(())
     }

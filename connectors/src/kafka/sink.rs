@@ -139,10 +139,10 @@ impl<T: 'static> KafkaSink<T> {
         context: &RecoveryContext<'_>,
         committables: Option<Vec<Vec<u8>>>,
     ) -> Result<Session> {
-        let config = self.settings.client.config(&[], &[])?;
+        let config = self.settings.client.with_login(&[], &[])?;
         let delivery = Delivery::default();
-        let client: BaseProducer<Delivery> = config
-            .create_with_context(delivery.clone())
+        let client: Arc<BaseProducer<Delivery>> = config
+            .connect(delivery.clone())
             .map_err(|error| Error::user(format_args!("Kafka: {error}")))?;
         let servers = self.settings.client.servers();
         let partitions = |topic: &str| topic::partitions(&client, &delivery, servers, topic);
@@ -212,7 +212,7 @@ impl<T: 'static> KafkaSink<T> {
             return Ok(broker.clone());
         }
 
-        let config = settings.client.config(&[], &[])?;
+        let config = settings.client.with_login(&[], &[])?;
         let topic = settings.progress_topic(id);
         let progress = Progress::open(&config, topic, id.to_owned())?;
         let broker = KafkaBroker::new(settings, progress);
@@ -238,8 +238,8 @@ impl<T: 'static> KafkaSink<T> {
     ) -> Result<(WriterThread, DeliveryMode)> {
         let delivery = Delivery::waking(context.waker(), self.outage(context));
         let config = settings.producer()?;
-        let producer: ThreadedProducer<Delivery> = config
-            .create_with_context(delivery.clone())
+        let producer: Arc<ThreadedProducer<Delivery>> = config
+            .connect(delivery.clone())
             .map_err(|error| Error::user(format_args!("Kafka: {error}")))?;
 
         let is_guaranteed = settings.guarantee != DeliveryGuarantee::None;

@@ -36,6 +36,7 @@ pub use record::ConsumerRecord;
 pub(crate) use record::Fetched;
 pub use settings::{ConsumerPreset, EventTime, StartingOffsets};
 
+use crate::kafka::config::Config;
 use crate::kafka::outage::Outage;
 use crate::kit::dead_letters::OnError;
 use enumerate::{Enumerator, Search};
@@ -44,7 +45,6 @@ use growth::Sampler;
 use lag::Lag;
 use listen::{Clients, Listener};
 use prefetch::Prefetch;
-use rdkafka::config::ClientConfig;
 use serde::de::DeserializeOwned;
 use settings::Topics;
 use split::{Restored, owner};
@@ -75,7 +75,7 @@ use tidegate_engine::source::Source;
 #[derive(Clone, Debug)]
 pub struct KafkaSource<D = Bytes> {
     deserializer: D,
-    config: ClientConfig,
+    config: Config,
     servers: String,
     search: Search,
     event_time: EventTime,

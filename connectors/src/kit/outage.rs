@@ -196,7 +196,9 @@ impl Outage {
     /// Fails if the outage has exceeded the timeout. `action` completes the sentence "could not ..".
     pub(crate) fn check(&self, action: impl fmt::Display) -> Result<(), Error> {
         match self.timeout_error() {
-            Some(error) => Err(error.within(format_args!("could not {action}: "), "")),
+            Some(error) => {
+                Err(Error::external(format_args!("could not {action}: {}", error.message())))
+            }
             None => Ok(()),
         }
     }

@@ -6,3 +6,4 @@ mod http;
 mod one_writer;
 mod postgres;
 mod s3;
+mod tls;

@@ -146,8 +146,9 @@ const TOP_LEVEL: &[&str] = &[
 
 const UNSAFE_HOME: &str = "engine/src/memory/";
 
-/// It calls a function of librdkafka for which there is no safe wrapper.
-const UNSAFE_EXCEPTION: &str = "connectors/src/kafka/source/batch.rs";
+/// They call functions of librdkafka for which there is no safe wrapper.
+const UNSAFE_EXCEPTIONS: [&str; 2] =
+    ["connectors/src/kafka/source/batch.rs", "connectors/src/kafka/tokens/native.rs"];
 
 /// At most one source file in twenty may have more lines of code.
 const MAX_LINES: usize = 500;
@@ -336,7 +337,8 @@ fn banned_calls(checkout: &Checkout) -> Vec<String> {
 
 fn unsafe_in_its_place(checkout: &Checkout) -> Vec<String> {
     let mut complaints = Vec::new();
-    let is_allowed = |path: &str| path.starts_with(UNSAFE_HOME) || path == UNSAFE_EXCEPTION;
+    let is_allowed =
+        |path: &str| path.starts_with(UNSAFE_HOME) || UNSAFE_EXCEPTIONS.contains(&path);
     for file in checkout.sources().filter(|file| !is_allowed(&file.path)) {
         for (number, line) in numbered(&code_of(&file.text)) {
             if contains_word(line, "unsafe") {

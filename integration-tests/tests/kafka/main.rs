@@ -6,5 +6,6 @@ mod growth;
 mod sink;
 mod sink_plain;
 mod source;
+mod tokens;
 mod topics;
 mod worker;

@@ -103,8 +103,8 @@ impl Broker for KafkaBroker {
         let mut config = self.settings.transactional(&id).map_err(Error::from)?;
         Requests::enable_log(&mut config);
         let delivery = Delivery::default();
-        let producer: BaseProducer<Delivery> = config
-            .create_with_context(delivery.clone())
+        let producer: Arc<BaseProducer<Delivery>> = config
+            .connect(delivery.clone())
             .map_err(|error| Error::user(format_args!("Kafka: {error}")))?;
 
         // Connects first. Without a connection, librdkafka looks for the transaction coordinator only after half a
@@ -177,7 +177,7 @@ impl Broker for KafkaBroker {
 
 /// A producer with one epoch.
 pub(super) struct KafkaInstance {
-    producer: BaseProducer<Delivery>,
+    producer: Arc<BaseProducer<Delivery>>,
     delivery: Delivery,
     grouping: Grouping,
     broker: KafkaBroker,
@@ -291,7 +291,7 @@ impl KafkaInstance {
         let began = Instant::now();
         let queued = self.poll_events();
         while began.elapsed() < timeout
-            && acknowledged(&self.producer, CALL_TIMEOUT, |pause| self.wait(pause)).is_err()
+            && acknowledged(&*self.producer, CALL_TIMEOUT, |pause| self.wait(pause)).is_err()
             && self.poll_events() >= queued
         {}
     }
@@ -406,7 +406,7 @@ impl KafkaInstance {
     /// Waits until the brokers have acknowledged all records.
     fn flush(&self) -> Result<(), CommitError> {
         self.persist("can't send its records", || {
-            acknowledged(&self.producer, CALL_TIMEOUT, |pause| self.wait(pause))
+            acknowledged(&*self.producer, CALL_TIMEOUT, |pause| self.wait(pause))
         })?;
         self.delivered()
     }

@@ -21,7 +21,7 @@ const FLUSH_CALL_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Sends the records of one subtask.
 pub(super) struct PlainProducer {
-    pub(super) producer: ThreadedProducer<Delivery>,
+    pub(super) producer: Arc<ThreadedProducer<Delivery>>,
     pub(super) delivery: Delivery,
     pub(super) grouping: Grouping,
     pub(super) topic: Arc<str>,
@@ -70,7 +70,7 @@ impl PlainProducer {
                 return Ok(());
             }
             // The producer polls on its own thread, so only wait.
-            let _ = acknowledged(&self.producer, FLUSH_CALL_TIMEOUT, thread::park_timeout);
+            let _ = acknowledged(&*self.producer, FLUSH_CALL_TIMEOUT, thread::park_timeout);
             self.delivered()?;
         }
         self.delivered()

@@ -5,13 +5,14 @@
 use super::protocol::{CommitError, Marker, Markers};
 use super::summary::{SEARCHED_OFFSETS, SUMMARY_DISTANCE, Summary};
 use crate::kafka::client_errors::ClientErrors;
-use rdkafka::config::ClientConfig;
+use crate::kafka::config::Config;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
 use rdkafka::message::{BorrowedMessage, Message};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use rdkafka::types::RDKafkaErrorCode;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -38,15 +39,15 @@ pub(super) struct Progress {
     id: String,
     summary_key: String,
     /// The settings that all clients share.
-    config: ClientConfig,
+    config: Config,
     reading: Mutex<Reading>,
 }
 
 struct Reading {
     /// Reads committed records only.
-    committed: BaseConsumer<ClientErrors>,
+    committed: Arc<BaseConsumer<ClientErrors>>,
     /// Reads all records, and sees the topic's true end.
-    everything: BaseConsumer<ClientErrors>,
+    everything: Arc<BaseConsumer<ClientErrors>>,
     known: Known,
 }
 
@@ -86,8 +87,8 @@ fn is_temporary(error: &KafkaError) -> bool {
 
 impl Progress {
     /// Creates the readers. `config` has the settings that all clients share.
-    pub(super) fn open(config: &ClientConfig, topic: String, id: String) -> Result<Self> {
-        let consumer = |isolation: &str| -> Result<BaseConsumer<ClientErrors>> {
+    pub(super) fn open(config: &Config, topic: String, id: String) -> Result<Self> {
+        let consumer = |isolation: &str| -> Result<Arc<BaseConsumer<ClientErrors>>> {
             let mut config = config.clone();
             config
                 // librdkafka assigns partitions only to consumers with a group. Nothing is committed to it.
@@ -99,7 +100,7 @@ impl Progress {
                 // Each commit waits for the end of this topic, which only an answered fetch reports.
                 .set("fetch.wait.max.ms", "10")
                 .set("allow.auto.create.topics", "false");
-            config.create_with_context(ClientErrors::default()).map_err(|error| {
+            config.connect(ClientErrors::default()).map_err(|error| {
                 Error::external(format_args!("the progress topic '{topic}' can't be read: {error}"))
             })
         };

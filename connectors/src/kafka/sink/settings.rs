@@ -1,8 +1,8 @@
 //! Settings of the Kafka sink, and the librdkafka properties that follow from them.
 
 use crate::kafka::client::{ClientSettings, KafkaError};
+use crate::kafka::config::Config;
 use crate::kafka::outage::{self, STATISTICS_INTERVALS, STATISTICS_PURPOSE};
-use rdkafka::config::ClientConfig;
 use rdkafka::producer::BaseProducer;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -135,7 +135,7 @@ impl SinkSettings {
     }
 
     /// Returns the properties of a producer without transactions.
-    pub(super) fn producer(&self) -> Result<ClientConfig, KafkaError> {
+    pub(super) fn producer(&self) -> Result<Config, KafkaError> {
         self.client.within("statistics.interval.ms", STATISTICS_INTERVALS, STATISTICS_PURPOSE)?;
 
         let is_guaranteed = self.guarantee != DeliveryGuarantee::None;
@@ -161,12 +161,12 @@ impl SinkSettings {
             fixed.push(("queue.buffering.max.messages", unacknowledged));
         }
 
-        let config = self.client.config(&defaults, &fixed)?;
+        let config = self.client.with_login(&defaults, &fixed)?;
         Ok(self.limit_batches(config))
     }
 
     /// Returns the properties of a producer with transactions.
-    pub(super) fn transactional(&self, id: &str) -> Result<ClientConfig, KafkaError> {
+    pub(super) fn transactional(&self, id: &str) -> Result<Config, KafkaError> {
         let timeout = self.transaction_timeout.as_millis();
         // librdkafka refuses a longer timeout for a response than for the transaction.
         let response_timeout = timeout.min(self.client.response_timeout().into());
@@ -189,12 +189,12 @@ impl SinkSettings {
             ("delivery.report.only.error", "true"),
         ];
 
-        let config = self.client.config(&defaults, &fixed)?;
+        let config = self.client.with_login(&defaults, &fixed)?;
         Ok(self.limit_batches(config))
     }
 
     /// Keeps batches below the topic's limit. A broker refuses a longer batch, and librdkafka doesn't split it then.
-    fn limit_batches(&self, mut config: ClientConfig) -> ClientConfig {
+    fn limit_batches(&self, mut config: Config) -> Config {
         let size = config.get("batch.size").and_then(|size| size.parse().ok());
         if let Some(limit) = self.topic_limit
             && limit < size.unwrap_or(BATCH_BYTES)
@@ -291,7 +291,7 @@ impl SinkSettings {
             .map_err(|error| KafkaError::Client(error.to_string()))
     }
 
-    fn check_acknowledged(&self) -> Result<ClientConfig, KafkaError> {
+    fn check_acknowledged(&self) -> Result<Config, KafkaError> {
         if self.acks() == Some("0") {
             let why = "without acknowledgements nothing is known to arrive; use \
                        .delivery_guarantee(DeliveryGuarantee::None) if that is meant";
@@ -300,7 +300,7 @@ impl SinkSettings {
         self.producer()
     }
 
-    fn check_transactions(&self) -> Result<ClientConfig, KafkaError> {
+    fn check_transactions(&self) -> Result<Config, KafkaError> {
         if self.prefix.is_empty() {
             return Err(KafkaError::Missing(
                 "exactly-once needs a transactional id prefix: .exactly_once(\"my-job\")",

@@ -2,10 +2,11 @@
 //! time of a start doesn't depend on the age of the job. Earlier versions skip their key.
 
 use super::protocol::{Marker, Markers};
-use rdkafka::config::ClientConfig;
-use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+use crate::kafka::config::Config;
+use rdkafka::producer::{BaseProducer, BaseRecord, DefaultProducerContext, Producer};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The offsets after which a summary is due. Each transaction takes two.
@@ -61,9 +62,9 @@ impl Summary {
 
     /// Appends the summary to the topic. It needs no transaction, because it only repeats what is final. If that fails, the
     /// next start reads more.
-    pub fn write(&self, config: &ClientConfig, topic: &str, key: &str) {
+    pub fn write(&self, config: &Config, topic: &str, key: &str) {
         let send = || {
-            let producer: BaseProducer = config.create().ok()?;
+            let producer: Arc<BaseProducer> = config.connect(DefaultProducerContext).ok()?;
             let payload = self.encode()?;
             producer.send(BaseRecord::to(topic).partition(0).key(key).payload(&payload)).ok()?;
             producer.flush(WRITE_TIMEOUT).ok()

@@ -353,7 +353,7 @@ impl<D: Deserializer> KafkaSourceBuilder<D> {
     pub fn build(self) -> Result<KafkaSource<D>, KafkaError> {
         let mut defaults = DEFAULTS.to_vec();
         defaults.extend(self.preset.properties());
-        let mut config = self.client.config(&defaults, &FIXED)?;
+        let mut config = self.client.with_login(&defaults, &FIXED)?;
 
         self.client.within("statistics.interval.ms", STATISTICS_INTERVALS, STATISTICS_PURPOSE)?;
         if self.discovery.is_some_and(|every| every.is_zero()) {

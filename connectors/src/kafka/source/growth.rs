@@ -6,10 +6,11 @@
 use super::lag::Backlog;
 use super::prefetch::{MAX_GROWTH, MESSAGE_BYTES, MIN_GROWTH, Prefetch, QUEUE_KBYTES};
 use super::split::offset_of;
+use crate::kafka::config::Config;
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext};
 use rdkafka::error::{KafkaError, KafkaResult};
-use rdkafka::{ClientConfig, ClientContext, TopicPartitionList};
+use rdkafka::{ClientContext, TopicPartitionList};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,14 +36,14 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Takes the samples of one subtask.
 pub(super) struct Sampler {
-    config: ClientConfig,
+    config: Config,
     /// The growth of each topic, and the time of its next sample.
     topics: BTreeMap<Arc<str>, (Option<u64>, Instant)>,
 }
 
 impl Sampler {
     /// Returns `None` if the user has sized the fetches.
-    pub fn new(config: &ClientConfig, prefetch: &Prefetch) -> Option<Self> {
+    pub fn new(config: &Config, prefetch: &Prefetch) -> Option<Self> {
         let mut config = config.clone();
         prefetch.limit(&mut config, 1);
         config.set(QUEUE_KBYTES, SAMPLE_QUEUE_KBYTES);
@@ -78,11 +79,11 @@ impl Sampler {
 }
 
 /// Reads the beginning of a backlog with a client of its own. Returns `None` if no records come in time.
-fn sample(config: &ClientConfig, backlog: &Backlog) -> KafkaResult<Option<u64>> {
+fn sample(config: &Config, backlog: &Backlog) -> KafkaResult<Option<u64>> {
     let mut list = TopicPartitionList::new();
     list.add_partition_offset(&backlog.topic, backlog.partition, offset_of(backlog.next))?;
 
-    let consumer: BaseConsumer<Meter> = config.create_with_context(Meter::default())?;
+    let consumer: Arc<BaseConsumer<Meter>> = config.connect(Meter::default())?;
     consumer.assign(&list)?;
 
     let deadline = Instant::now() + SAMPLE_TIMEOUT;

@@ -4,9 +4,10 @@ use super::group_offsets::GroupAccess;
 use super::prefetch::Prefetch;
 use super::topic_ids::TopicIds;
 use crate::kafka::client_errors::ClientErrors;
+use crate::kafka::config::Config;
 use crate::kafka::outage::Outage;
 use rdkafka::client::ClientContext;
-use rdkafka::config::{ClientConfig, RDKafkaLogLevel};
+use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::{BaseConsumer, ConsumerContext};
 use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::{Statistics, TopicPartitionList};
@@ -102,7 +103,7 @@ pub(super) fn wake_callback(
 
 /// Creates the clients of one subtask.
 pub(super) struct Clients {
-    pub(super) config: ClientConfig,
+    pub(super) config: Config,
     pub(super) prefetch: Prefetch,
     pub(super) listener: Listener,
     pub(super) is_waiting: Arc<AtomicBool>,
@@ -123,17 +124,17 @@ impl Clients {
         self.create(config, partitions)
     }
 
-    fn create(&self, mut config: ClientConfig, partitions: usize) -> Result<Arc<Consumer>> {
+    fn create(&self, mut config: Config, partitions: usize) -> Result<Arc<Consumer>> {
         self.prefetch.limit(&mut config, partitions);
         TopicIds::enable(&mut config);
 
+        let failed =
+            |error| Error::user(format_args!("could not create a client for Kafka: {error}"));
         let mut consumer: Consumer =
-            config.create_with_context(self.listener.clone()).map_err(|error| {
-                Error::user(format_args!("could not create a client for Kafka: {error}"))
-            })?;
+            config.create_with_context(self.listener.clone()).map_err(failed)?;
         // Events of the main queue wake the subtask too.
         consumer.set_nonempty_callback(wake_callback(&self.is_waiting, &self.waker));
-        Ok(Arc::new(consumer))
+        config.log_in(consumer).map_err(failed)
     }
 }
 

@@ -1,0 +1,170 @@
+//! Tokens from an issuer, for the id and the secret of a client: the grant `client_credentials` of OAuth 2.
+
+use super::{Token, TokenProvider};
+use crate::kit::Tls;
+use crate::kit::bucket::wait;
+use crate::kit::http::{body_of, client_for, root_cause, unusable};
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use reqwest::header::{ACCEPT, CONTENT_TYPE};
+use reqwest::redirect::Policy;
+use serde_json::Value;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use tidegate_engine::error::{Error, Result};
+use tidegate_engine::location::without_login;
+use tidegate_object_storage::is_local;
+
+/// A job waits 10 s for its brokers at the start. With less, its error can name the issuer.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
+const MAX_ANSWER_BYTES: usize = 1 << 20;
+
+/// The login of a client at an issuer of OpenID Connect, such as Keycloak, Okta or Entra ID.
+///
+/// ```
+/// use tidegate::connectors::kafka::{Oidc, Sasl};
+///
+/// let issuer = Oidc::new("https://login.example.com/token", "orders-job", "secret").scope("kafka");
+/// let login = Sasl::oidc(issuer.extension("logicalCluster", "lkc-1"));
+/// ```
+#[derive(Clone)]
+pub struct Oidc {
+    url: String,
+    client_id: String,
+    secret: String,
+    scope: Option<String>,
+    extensions: Vec<(String, String)>,
+    tls: Tls,
+}
+
+impl Oidc {
+    /// Creates the login at the URL that issues tokens.
+    pub fn new(
+        url: impl Into<String>,
+        client_id: impl Into<String>,
+        secret: impl Into<String>,
+    ) -> Self {
+        Oidc {
+            url: url.into(),
+            client_id: client_id.into(),
+            secret: secret.into(),
+            scope: None,
+            extensions: Vec::new(),
+            tls: Tls::new(),
+        }
+    }
+
+    /// Sets the scopes to ask for, with spaces between them.
+    pub fn scope(mut self, scope: impl Into<String>) -> Self {
+        self.scope = Some(scope.into());
+        self
+    }
+
+    /// Adds a value that brokers get beside each token.
+    pub fn extension(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.extensions.push((name.into(), value.into()));
+        self
+    }
+
+    /// Sets the authorities to trust and the client's certificate, for the issuer only.
+    pub fn tls(mut self, tls: Tls) -> Self {
+        self.tls = tls;
+        self
+    }
+
+    /// Returns the issuer's answer. An error continues a sentence about the issuer.
+    async fn ask(&self) -> Result<Value, String> {
+        // A redirect could lead the secret to another service.
+        let client = client_for(&[&self.url], &self.tls)?.redirect(Policy::none());
+        let client = if is_local(&self.url) { client.no_proxy() } else { client };
+
+        let mut form = "grant_type=client_credentials".to_owned();
+        if let Some(scope) = &self.scope {
+            form += &format!("&scope={}", utf8_percent_encode(scope, NON_ALPHANUMERIC));
+        }
+        let request = client
+            .build()
+            .map_err(unusable)?
+            .post(&self.url)
+            .timeout(REQUEST_TIMEOUT)
+            .basic_auth(&self.client_id, Some(&self.secret))
+            .header(ACCEPT, "application/json")
+            .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
+            .body(form);
+
+        let unanswered = |error: reqwest::Error| {
+            format!("does not answer: {}; check its URL", root_cause(&error.without_url()))
+        };
+        let mut response = request.send().await.map_err(unanswered)?;
+        let body = body_of(&mut response, MAX_ANSWER_BYTES).await.map_err(unanswered)?;
+        let answer: Value = serde_json::from_slice(&body.unwrap_or_default()).unwrap_or_default();
+        if response.status().is_success() {
+            return Ok(answer);
+        }
+
+        let reason = answer["error_description"].as_str().or(answer["error"].as_str());
+        let reason = reason.unwrap_or("no reason").replace(char::is_control, " ");
+        Err(format!(
+            "answers {}: {reason:.200}; check the client's id, secret and scope",
+            response.status()
+        ))
+    }
+
+    fn token_in(&self, answer: &Value, asked: SystemTime) -> Result<Token, String> {
+        let value =
+            answer["access_token"].as_str().ok_or("has sent no access_token; check its URL")?;
+
+        // Unlike a time in the token, a duration doesn't depend on the issuer's clock.
+        let by_answer = seconds(&answer["expires_in"]).and_then(|life| asked.checked_add(life));
+        let expires = by_answer.or_else(|| expiry_of(value));
+        let expires =
+            expires.ok_or("has sent neither expires_in nor a token with the claim exp")?;
+        Ok(Token { extensions: self.extensions.clone(), ..Token::new(value, expires) })
+    }
+}
+
+impl TokenProvider for Oidc {
+    fn token(&self) -> Result<Token> {
+        let asked = SystemTime::now();
+        let token = wait(self.ask())?.and_then(|answer| self.token_in(&answer, asked));
+        token.map_err(|fault| {
+            Error::external(format_args!(
+                "the issuer at {} {fault}",
+                without_login(self.url.as_ref())
+            ))
+        })
+    }
+}
+
+/// Some issuers put such a number in quotes.
+fn seconds(number: &Value) -> Option<Duration> {
+    Duration::try_from_secs_f64(number.as_f64().or_else(|| number.as_str()?.parse().ok())?).ok()
+}
+
+/// Returns the end that a JSON Web Token names.
+fn expiry_of(token: &str) -> Option<SystemTime> {
+    let claims = BASE64_URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
+    let claims: Value = serde_json::from_slice(&claims).ok()?;
+    UNIX_EPOCH.checked_add(seconds(&claims["exp"])?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn the_answer_or_the_token_tells_its_end() {
+        let token = format!("head.{}.signature", BASE64_URL_SAFE_NO_PAD.encode(r#"{"exp":90}"#));
+        for (answer, end) in [
+            (json!({ "access_token": token, "expires_in": 60 }), Some(60)),
+            (json!({ "access_token": "opaque", "expires_in": "60" }), Some(60)),
+            (json!({ "access_token": token }), Some(90)),
+            (json!({ "access_token": "opaque", "expires_in": 1e300 }), None),
+            (json!({ "expires_in": 60 }), None),
+        ] {
+            let token = Oidc::new("", "", "").token_in(&answer, UNIX_EPOCH);
+            let expected = end.map(|end| UNIX_EPOCH + Duration::from_secs(end));
+            assert_eq!(token.ok().map(|token| token.expires), expected, "{answer}");
+        }
+    }
+}

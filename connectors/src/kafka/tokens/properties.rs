@@ -1,0 +1,168 @@
+//! Logins that properties describe, as those of SQL's tables do: OIDC with librdkafka's names, and IAM with Java's.
+
+use super::MECHANISM;
+use super::renewal::Tokens;
+use crate::kafka::{ClientSettings, KafkaError};
+use rdkafka::ClientConfig;
+use std::collections::BTreeMap;
+use tidegate_engine::sync::Mutex;
+#[cfg(feature = "kafka-logins")]
+use {super::amazon::MskIam, super::oidc::Oidc, crate::kit::Tls};
+
+const MECHANISM_PROPERTY: &str = "sasl.mechanism";
+const METHOD: &str = "sasl.oauthbearer.method";
+const URL: &str = "sasl.oauthbearer.token.endpoint.url";
+const CLIENT_ID: &str = "sasl.oauthbearer.client.id";
+const SECRET: &str = "sasl.oauthbearer.client.secret";
+const SCOPE: &str = "sasl.oauthbearer.scope";
+const EXTENSIONS: &str = "sasl.oauthbearer.extensions";
+const AUTHORITY: &str = "https.ca.location";
+const REGION: &str = "aws.region";
+
+/// The properties of one login.
+type Login = BTreeMap<&'static str, String>;
+
+/// Returns the tokens of the login that the properties describe, and removes those that librdkafka doesn't know.
+pub(crate) fn take_login(settings: &mut ClientSettings) -> Result<Option<Tokens>, KafkaError> {
+    /// All tables and subtasks of a process share a token, because issuers limit their requests.
+    static KNOWN: Mutex<BTreeMap<Login, Tokens>> = Mutex::new(BTreeMap::new());
+
+    let is_set =
+        |name, value: &str| settings.get(name).is_some_and(|set| set.eq_ignore_ascii_case(value));
+    if !is_set("security.protocol", "SASL_SSL") && !is_set("security.protocol", "SASL_PLAINTEXT") {
+        return Ok(None);
+    }
+
+    let login = match settings.get(MECHANISM_PROPERTY).unwrap_or("GSSAPI") {
+        "AWS_MSK_IAM" => take_iam(settings)?,
+        MECHANISM if is_set(METHOD, "oidc") && !is_built_in("oidc") => {
+            let names = [METHOD, URL, CLIENT_ID, SECRET, SCOPE, EXTENSIONS, AUTHORITY];
+            names.into_iter().filter_map(|name| Some((name, settings.remove(name)?))).collect()
+        }
+        MECHANISM
+            if !is_set(METHOD, "oidc") && settings.get("sasl.oauthbearer.config").is_none() =>
+        {
+            let why = format_args!(
+                "{MECHANISM} needs tokens; set '{METHOD}' to 'oidc', or use Sasl::token(..) in Rust"
+            );
+            return Err(KafkaError::property(MECHANISM_PROPERTY, why));
+        }
+        "GSSAPI" if !is_built_in("sasl_gssapi") => {
+            let why = "this program has no Kerberos; choose PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or AWS_MSK_IAM";
+            return Err(KafkaError::property(MECHANISM_PROPERTY, why));
+        }
+        _ => return Ok(None),
+    };
+
+    let tokens = tokens_for(&login)?;
+    Ok(Some(KNOWN.lock().entry(login).or_insert(tokens).clone()))
+}
+
+/// Returns `true` if the program has asked rdkafka for a feature that we leave out.
+fn is_built_in(feature: &str) -> bool {
+    let features = ClientConfig::new()
+        .create_native_config()
+        .and_then(|config| config.get("builtin.features"));
+    features.is_ok_and(|features| features.contains(feature))
+}
+
+fn take_iam(settings: &mut ClientSettings) -> Result<Login, KafkaError> {
+    settings.property(MECHANISM_PROPERTY, MECHANISM);
+
+    // Scripts for Flink name the classes of Amazon's library. An option of those would choose another identity.
+    settings.remove("sasl.client.callback.handler.class");
+    if settings.remove("sasl.jaas.config").is_some_and(|module| module.contains('=')) {
+        let why = "its options are not supported; choose the identity with AWS_PROFILE or the other variables of AWS";
+        return Err(KafkaError::property("sasl.jaas.config", why));
+    }
+
+    let region = settings.remove(REGION).or_else(|| region_in(settings.servers()));
+    let why = "the names of the brokers don't tell their region, so set this to it";
+    Ok([(REGION, region.ok_or_else(|| KafkaError::property(REGION, why))?)].into())
+}
+
+/// Returns the region in a name such as `boot-1.c2.kafka-serverless.eu-west-1.amazonaws.com`.
+fn region_in(servers: &str) -> Option<String> {
+    let (start, _) = servers.split_once(".amazonaws.com")?;
+    let (service, region) = start.rsplit_once('.')?;
+    (service.ends_with(".kafka") || service.ends_with(".kafka-serverless"))
+        .then(|| region.to_owned())
+}
+
+#[cfg(feature = "kafka-logins")]
+fn tokens_for(login: &Login) -> Result<Tokens, KafkaError> {
+    if let Some(region) = login.get(REGION) {
+        return Ok(Tokens::new(MskIam { region: region.clone() }));
+    }
+
+    let required =
+        |name: &str| login.get(name).ok_or_else(|| KafkaError::property(name, "OIDC needs it"));
+    let mut oidc = Oidc::new(required(URL)?, required(CLIENT_ID)?, required(SECRET)?);
+    if let Some(scope) = login.get(SCOPE) {
+        oidc = oidc.scope(scope);
+    }
+    if let Some(path) = login.get(AUTHORITY) {
+        oidc = oidc.tls(Tls::new().authority(path));
+    }
+
+    for pair in login.get(EXTENSIONS).into_iter().flat_map(|all| all.split_terminator(',')) {
+        let invalid = || KafkaError::property(EXTENSIONS, "expected name=value,name=value");
+        let (name, value) = pair.split_once('=').ok_or_else(invalid)?;
+        oidc = oidc.extension(name.trim(), value.trim());
+    }
+    Ok(Tokens::new(oidc))
+}
+
+#[cfg(not(feature = "kafka-logins"))]
+fn tokens_for(_: &Login) -> Result<Tokens, KafkaError> {
+    let why = "this login needs the feature `kafka-logins` of tidegate; add it in Cargo.toml";
+    Err(KafkaError::property(MECHANISM_PROPERTY, why))
+}
+
+#[cfg(test)]
+#[cfg(feature = "kafka-logins")]
+mod tests {
+    use super::*;
+
+    const IAM: (&str, &str) = (MECHANISM_PROPERTY, "AWS_MSK_IAM");
+    const OIDC: [(&str, &str); 5] = [
+        (MECHANISM_PROPERTY, MECHANISM),
+        (METHOD, "OIDC"),
+        (URL, "u"),
+        (CLIENT_ID, "i"),
+        (SECRET, "s"),
+    ];
+
+    fn login(properties: &[(&str, &str)]) -> Result<Option<Tokens>, KafkaError> {
+        let mut settings = ClientSettings::new();
+        settings.property("security.protocol", "sasl_ssl");
+        properties.iter().for_each(|(name, value)| settings.property(*name, *value));
+        take_login(&mut settings)
+    }
+
+    #[test]
+    fn equal_logins_share_their_tokens() {
+        let brokers =
+            ("bootstrap.servers", "boot-1.c2.kafka-serverless.eu-west-1.amazonaws.com:9098");
+        let by_name =
+            login(&[IAM, brokers, ("sasl.jaas.config", "IAMLoginModule required;")]).unwrap();
+
+        assert!(by_name == login(&[IAM, (REGION, "eu-west-1")]).unwrap());
+        assert!(by_name != login(&[IAM, brokers, (REGION, "us-east-1")]).unwrap());
+    }
+
+    #[test]
+    fn a_login_that_can_not_work_is_refused() {
+        for (properties, words) in [
+            (&[][..], "no Kerberos"),
+            (&OIDC[..1], "needs tokens"),
+            (&OIDC[..4], "client.secret': OIDC needs it"),
+            (&[&OIDC[..], &[(EXTENSIONS, "a")]].concat(), "name=value"),
+            (&[IAM], "their region"),
+            (&[IAM, ("sasl.jaas.config", "IAMLoginModule required awsRoleArn=x;")], "AWS_PROFILE"),
+        ] {
+            let error = login(properties).err().expect(words).to_string();
+            assert!(error.contains(words), "{error}");
+        }
+    }
+}
