@@ -21,6 +21,7 @@ use crate::format::columns::schema::columns_of;
 use crate::kit::Tls;
 use crate::kit::bundle::{BundleWriter, COMMIT_TIMEOUT, Committable, Committer, Limits};
 use crate::kit::dead_letters::OnError;
+use arrow_schema::{DataType, Field, Fields};
 use catalog::{Access, Catalog, Login};
 use changes::ChangeLayout;
 use commit::TableTarget;
@@ -42,7 +43,10 @@ const UPSERT_INTERVAL: Duration = Duration::from_secs(300);
 ///
 /// Rows wait in checkpoints until a snapshot is due. The sink creates a missing table, and adds a column for each new
 /// `Option` field. It never drops or renames one.
+#[derive(Clone)]
 pub struct IcebergSink {
+    /// `None` if the type of the records tells them.
+    columns: Option<Fields>,
     access: Access,
     partitioning: Vec<String>,
     key: Vec<String>,
@@ -58,6 +62,7 @@ impl IcebergSink {
     pub fn rest(url: impl Into<String>, table: impl Into<String>) -> Self {
         IcebergSink {
             access: Access { url: url.into(), table: table.into(), ..Access::default() },
+            columns: None,
             partitioning: Vec::new(),
             key: Vec::new(),
             roll_every: None,
@@ -167,8 +172,33 @@ impl IcebergSink {
         IcebergChangeSink(self)
     }
 
+    /// Names the columns of records whose type doesn't tell them, for SQL. Their deletions must have old rows.
+    #[doc(hidden)]
+    pub fn with_columns(mut self, columns: Fields) -> Self {
+        self.columns = Some(columns);
+        self
+    }
+
+    /// Returns the columns of the records that the sink takes: those of rows, or those of changes.
+    fn record_columns<R: Serialize + DeserializeOwned>(&self) -> Result<Fields> {
+        let Some(columns) = &self.columns else { return columns_of::<R>() };
+        if self.key.is_empty() {
+            return Ok(columns.clone());
+        }
+
+        // The old row of a deletion may have nothing but its key.
+        let optional = columns.iter().map(|column| Field::clone(column).with_nullable(true));
+        let parts = [
+            ("key", DataType::Null),
+            ("before", DataType::Struct(optional.collect())),
+            ("after", DataType::Struct(columns.clone())),
+        ];
+        Ok(parts.into_iter().map(|(name, part)| Field::new(name, part, true)).collect())
+    }
+
     fn wanted<T: Serialize + DeserializeOwned>(&self) -> Result<Wanted<'_>> {
-        Ok(Wanted { columns: columns_of::<T>()?, partitioning: &self.partitioning, key: &self.key })
+        let columns = self.columns.clone().map_or_else(columns_of::<T>, Ok)?;
+        Ok(Wanted { columns, partitioning: &self.partitioning, key: &self.key })
     }
 
     fn check_table(&self, wanted: &Wanted<'_>, takes_changes: bool) -> Result {
@@ -234,7 +264,7 @@ impl IcebergSink {
         let committer = Committer::start(target, &self.access.url, self.outage_timeout, context)?;
 
         let mut rows = ArrowRows::new(
-            columns_of::<R>()?,
+            self.record_columns::<R>()?,
             (),
             &self.on_error,
             format!("table {}", self.access.table),
@@ -243,7 +273,8 @@ impl IcebergSink {
         rows.table = Some(if self.key.is_empty() {
             Box::new(layout)
         } else {
-            Box::new(ChangeLayout::new(layout, &self.key, context.has_old_rows())?)
+            let has_old_rows = context.has_old_rows() || self.columns.is_some();
+            Box::new(ChangeLayout::new(layout, &self.key, has_old_rows)?)
         });
         BundleWriter::new(
             rows,
@@ -292,7 +323,7 @@ where
 
     fn check(&self) -> Result {
         self.0.check_table(&self.0.wanted::<T>()?, true)?;
-        columns_of::<Change<K, T>>().map(drop)
+        self.0.record_columns::<Change<K, T>>().map(drop)
     }
 
     fn recover_in(

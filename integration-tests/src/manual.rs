@@ -20,6 +20,7 @@ macro_rules! compile_pages {
 compile_pages! {
     custom: "connectors/custom.md",
     formats: "connectors/formats.md",
+    hosted_kafka: "connectors/hosted-kafka.md",
     http: "connectors/http.md",
     iceberg: "connectors/iceberg.md",
     following: "connectors/changes.md",

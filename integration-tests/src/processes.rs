@@ -280,3 +280,13 @@ fn peak_of(child: &Child) -> u64 {
     let kib = mark.and_then(|mark| mark.trim().strip_suffix(" kB")?.trim().parse().ok());
     kib.unwrap_or(0u64) * 1024
 }
+
+/// Returns the program for SQL. `make test` doesn't build it, and the test is then skipped.
+pub fn sql_program() -> Option<PathBuf> {
+    let program = command().with_file_name("tidegate-sql");
+    if !program.is_file() {
+        crate::this_test::skip("the jobs of SQL", "run `make sql-programs` first");
+        return None;
+    }
+    Some(program)
+}

@@ -131,7 +131,8 @@ impl<'a> Builder<'a> {
         let rows = self.answer(answer);
 
         let name = format!("into {}", table.name);
-        table.write(rows, keys)?.name(&name).uid(&format!("{}{name}", self.prefix));
+        let sink = table.write(rows, keys, self.settings.on_error())?;
+        sink.name(&name).uid(&format!("{}{name}", self.prefix));
         Ok(())
     }
 

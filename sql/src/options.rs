@@ -1,6 +1,7 @@
 //! The options of `WITH` and `SET`, and the variables in their values.
 
 use crate::problem::{PlanResult, Position, Problem, refuse};
+use crate::tables::is_secret_option;
 use std::time::Duration;
 
 /// The names of a unit, and its size.
@@ -100,9 +101,10 @@ pub fn has_literal_secret(name: &str, value: &str) -> bool {
     let name = name.to_lowercase();
     let secret = if let Some((_, rest)) = value.split_once("password=") {
         rest.trim_start_matches(['"', '\''])
-    } else if ["password", "secret", "token", "user-info", "key.pem", "jaas.config"]
-        .iter()
-        .any(|word| name.ends_with(word))
+    } else if is_secret_option(&name)
+        || ["password", "secret", "token", "user-info", "key.pem", "jaas.config"]
+            .iter()
+            .any(|word| name.ends_with(word))
     {
         value.rsplit(':').next().unwrap_or(value)
     } else {
@@ -149,14 +151,7 @@ impl Options {
 
     /// Refuses all options that are in none of the lists.
     pub fn allow_only(&self, lists: &[&[&str]]) -> PlanResult {
-        self.allow_with(lists, &[])
-    }
-
-    /// Does the same, and also allows the options `of_formats`.
-    pub fn allow_with(&self, lists: &[&[&str]], of_formats: &[String]) -> PlanResult {
-        let mut known = lists.concat();
-        known.extend(of_formats.iter().map(String::as_str));
-
+        let known = lists.concat();
         match self.0.iter().find(|option| !is_listed(&option.name, &known)) {
             Some(unknown) => {
                 Err(Problem::unknown("option", &unknown.name, known).at(unknown.position))

@@ -1,30 +1,39 @@
 //! Tables on our connectors, with the names that Flink has for their options.
 
 mod avro_schema;
+mod connector;
+mod declared;
 mod files;
 mod format;
+mod iceberg;
 pub mod inference;
 mod kafka;
 pub mod lookup;
 mod messages;
 mod postgres;
 mod postgres_scan;
+mod print;
 mod sink;
 pub mod source;
 pub mod watermarks;
+
+pub use connector::is_secret_option;
 
 use crate::options::{Options, Setting, is_listed};
 use crate::parse::{ColumnSource, TableDefinition};
 use crate::problem::{PlanResult, Problem, refuse};
 use crate::row::{RowChange, types};
 use arrow::datatypes::{DataType, Fields};
-use format::Kind;
+use connector::{
+    Abilities, CONNECTOR, CONNECTORS, Declaration, IDLE_TIMEOUT, OfProgram, Reads, TableConnector,
+};
+use declared::TableOption;
+use std::any::Any;
 use tidegate::prelude::*;
 
 /// The stream between any two operators of a query.
 pub type Rows = DataStream<RowChange>;
 
-const COMMON_OPTIONS: &[&str] = &["connector", "scan.watermark.idle-timeout"];
 /// Options of Flink that change no row, and have no counterpart here.
 const IGNORED_OPTIONS: &[&str] = &[
     "sink.parallelism",
@@ -51,24 +60,9 @@ pub struct Table {
     metadata: Vec<MetadataColumn>,
     /// The columns of times whose precision the script names, with that.
     time_digits: types::TimeDigits,
-    connector: Connector,
+    connector: Box<dyn TableConnector>,
     /// Warnings about inferred types, each with the column that it concerns, or none for the whole file.
     doubts: Vec<(Option<usize>, String)>,
-}
-
-/// The place of a table's rows.
-enum Connector {
-    Files(files::Files),
-    Kafka(Box<kafka::Kafka>),
-    Postgres(postgres::Postgres),
-    Print {
-        prefix: String,
-    },
-    BlackHole,
-    /// A stream of a program in Rust.
-    Program {
-        is_bounded: bool,
-    },
 }
 
 /// A column that comes from the place of a record, not from its content.
@@ -99,7 +93,7 @@ pub enum Accepts {
 }
 
 impl Table {
-    fn of(name: &str, columns: Fields, connector: Connector) -> Self {
+    fn of(name: &str, columns: Fields, connector: impl TableConnector) -> Self {
         Table {
             name: name.to_owned(),
             columns,
@@ -108,13 +102,13 @@ impl Table {
             watermark_delay: None,
             idle_timeout: None,
             metadata: Vec::new(),
-            connector,
+            connector: Box::new(connector),
             doubts: Vec::new(),
         }
     }
 
     pub fn of_program(name: &str, columns: Fields, is_bounded: bool) -> Self {
-        Table::of(name, columns, Connector::Program { is_bounded })
+        Table::of(name, columns, OfProgram { is_bounded })
     }
 
     pub fn new(definition: &TableDefinition, warnings: &mut Vec<String>) -> PlanResult<Self> {
@@ -134,36 +128,22 @@ impl Table {
         }
 
         let mut table = Table::with_columns(definition)?;
-        table.idle_timeout = options
-            .read("scan.watermark.idle-timeout", Setting::duration)?
-            .filter(|timeout| !timeout.is_zero());
+        table.idle_timeout =
+            options.read(IDLE_TIMEOUT, Setting::duration)?.filter(|timeout| !timeout.is_zero());
 
-        let names =
-            ["filesystem", "kafka", "upsert-kafka", "jdbc", "postgres-cdc", "print", "blackhole"];
-        table.connector = match options
-            .required("connector")?
-            .choice(&names.map(|name| (name, name)))?
-        {
-            "filesystem" => Connector::Files(files::Files::new(&options, definition, warnings)?),
-            name @ ("kafka" | "upsert-kafka") => {
-                Connector::Kafka(Box::new(kafka::Kafka::new(&options, &table, name != "kafka")?))
-            }
-            "jdbc" => Connector::Postgres(postgres::Postgres::of_jdbc(&options)?),
-            "postgres-cdc" => Connector::Postgres(postgres::Postgres::of_log(&options)?),
-            name => {
-                options.allow_only(&[COMMON_OPTIONS, &["print-identifier"]])?;
-                let prefix = options
-                    .text("print-identifier")
-                    .map_or(String::new(), |identifier| identifier + "> ");
-                if name == "print" { Connector::Print { prefix } } else { Connector::BlackHole }
-            }
-        };
+        let choices: Vec<_> = CONNECTORS.iter().map(|listed| (listed.name, listed)).collect();
+        let listed = options.required(CONNECTOR)?.choice(&choices)?;
+        options.0.splice(..0, listed.options().filter_map(TableOption::default_setting));
 
+        let partitions = &definition.partitions;
+        table.connector = (listed.open)(Declaration {
+            listed,
+            table: &table,
+            partitions,
+            options: &options,
+            warnings,
+        })?;
         table.check_metadata()?;
-        if let Connector::Kafka(kafka) = &table.connector {
-            warnings.extend(kafka.cut_times(&table));
-            warnings.extend(kafka.ignored_start(&table));
-        }
         Ok(table)
     }
 
@@ -199,7 +179,7 @@ impl Table {
         let mut table = Table {
             metadata,
             time_digits,
-            ..Table::of(&definition.name, columns.into(), Connector::BlackHole)
+            ..Table::of(&definition.name, columns.into(), BlackHole)
         };
         table.key =
             definition.key.iter().map(|name| table.column(name)).collect::<PlanResult<_>>()?;
@@ -211,10 +191,8 @@ impl Table {
 
     fn check_metadata(&self) -> PlanResult {
         for MetadataColumn { column, content, .. } in &self.metadata {
-            let is_known = match &self.connector {
-                Connector::Kafka(kafka) if !kafka.value.kind.is_debezium() => true,
-                _ => self.reads_changes() && *content == Metadata::Time,
-            };
+            let is_known = self.abilities().has_message_metadata
+                || self.reads_changes() && *content == Metadata::Time;
             if !is_known || self.key.contains(column) {
                 let name = self.columns[*column].name();
                 refuse!(near: name, "'{name}' can't be METADATA of this table, or of its PRIMARY KEY; remove it");
@@ -237,27 +215,25 @@ impl Table {
             .collect()
     }
 
+    fn abilities(&self) -> Abilities {
+        self.connector.abilities(self)
+    }
+
+    fn connector_as<C: TableConnector>(&self) -> Option<&C> {
+        (&*self.connector as &dyn Any).downcast_ref()
+    }
+
     pub fn is_bounded(&self) -> bool {
-        match &self.connector {
-            Connector::Files(files) => files.monitor_interval.is_none(),
-            Connector::Kafka(kafka) => kafka.is_bounded,
-            Connector::Postgres(postgres) => postgres.slot.is_none(),
-            Connector::Program { is_bounded } => *is_bounded,
-            Connector::Print { .. } | Connector::BlackHole => true,
-        }
+        !self.abilities().is_endless
     }
 
     /// Returns `true` if its source emits upserts, and deletions that have only the key.
     pub fn reads_changes(&self) -> bool {
-        match &self.connector {
-            Connector::Kafka(kafka) => kafka.is_upsert || kafka.value.kind.is_debezium(),
-            Connector::Postgres(postgres) => postgres.slot.is_some(),
-            _ => false,
-        }
+        self.abilities().reads == Some(Reads::Changes)
     }
 
     pub fn is_of_program(&self) -> bool {
-        matches!(self.connector, Connector::Program { .. })
+        self.connector_as::<OfProgram>().is_some()
     }
 
     /// Returns the warnings for a query that reads these columns.
@@ -277,23 +253,34 @@ impl Table {
     }
 
     pub fn allows_lookups(&self) -> bool {
-        matches!(self.connector, Connector::Files(_) | Connector::Postgres(_)) && self.is_bounded()
+        self.abilities().allows_lookups
     }
 
     pub fn check_readable(&self) -> PlanResult {
-        let name = &self.name;
-        match &self.connector {
-            Connector::Print { .. } | Connector::BlackHole => {
-                refuse!("'{name}' can only be written; read the query that fills it instead")
-            }
-            Connector::Files(files) => files.check_readable(),
-            _ if self.reads_changes() && self.key.is_empty() => {
+        match self.abilities().reads {
+            None => Err(self.unreadable()),
+            Some(Reads::Changes) if self.key.is_empty() => {
                 refuse!(
-                    "'{name}' is read as changes, which need a key; add PRIMARY KEY (..) NOT ENFORCED"
+                    "'{}' is read as changes, which need a key; add PRIMARY KEY (..) NOT ENFORCED",
+                    self.name
                 )
             }
-            _ => Ok(()),
+            Some(_) => self.connector.check_readable(),
         }
+    }
+
+    fn unreadable(&self) -> Problem {
+        Problem::new(format_args!(
+            "'{}' can only be written; read the query that fills it instead",
+            self.name
+        ))
+    }
+
+    fn unwritable(&self) -> Problem {
+        Problem::new(format_args!(
+            "'{}' can only be read; write to a table of 'jdbc', 'upsert-kafka' or 'filesystem'",
+            self.name
+        ))
     }
 
     pub fn accepts(&self) -> PlanResult<Accepts> {
@@ -308,35 +295,13 @@ impl Table {
             );
         }
 
-        let of_format =
-            |kind| if kind == Kind::DebeziumJson { Accepts::Changes } else { Accepts::NewRows };
-        Ok(match &self.connector {
-            Connector::Files(files) => of_format(files.format.kind),
-            Connector::Kafka(kafka) if kafka.is_upsert => Accepts::Upserts,
-            Connector::Kafka(kafka)
-                if kafka.value.kind == Kind::DebeziumJson && !self.key.is_empty() =>
-            {
-                Accepts::KeyedChanges
-            }
-            Connector::Kafka(kafka) if kafka.value.kind != Kind::DebeziumAvro => {
-                of_format(kafka.value.kind)
-            }
-            Connector::Postgres(postgres) if postgres.slot.is_none() && self.key.is_empty() => {
-                Accepts::NewRows
-            }
-            Connector::Postgres(postgres) if postgres.slot.is_none() => Accepts::Upserts,
-            Connector::Print { .. } | Connector::BlackHole => Accepts::Changes,
-            _ => refuse!(
-                "'{}' can only be read; write to a table of 'jdbc', 'upsert-kafka' or 'filesystem'",
-                self.name
-            ),
-        })
+        self.abilities().accepts.ok_or_else(|| self.unwritable())
     }
 
     /// Returns `true` if it ends, and would race with the writer of its rows. A topic may well feed itself.
     pub fn reads_output_of(&self, written: &Table) -> bool {
-        match (&self.connector, &written.connector) {
-            (Connector::Files(read), Connector::Files(written)) => read.overlaps(written),
+        match (self.connector_as::<files::Files>(), written.connector_as()) {
+            (Some(read), Some(written)) => read.overlaps(written),
             _ => self.name == written.name && self.is_bounded(),
         }
     }

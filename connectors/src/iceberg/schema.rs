@@ -233,7 +233,11 @@ fn primitive_type(data_type: &DataType) -> PrimitiveType {
         DataType::Float32 => PrimitiveType::Float,
         DataType::Float64 => PrimitiveType::Double,
         DataType::Date32 => PrimitiveType::Date,
-        DataType::Time64(_) => PrimitiveType::Time,
+        DataType::Decimal128(precision, scale) => PrimitiveType::Decimal {
+            precision: (*precision).into(),
+            scale: scale.unsigned_abs().into(),
+        },
+        DataType::Time32(_) | DataType::Time64(_) => PrimitiveType::Time,
         DataType::Timestamp(_, None) => PrimitiveType::Timestamp,
         DataType::Timestamp(_, Some(_)) => PrimitiveType::Timestamptz,
         DataType::Binary => PrimitiveType::Binary,

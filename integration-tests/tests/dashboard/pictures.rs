@@ -2,8 +2,8 @@
 
 use super::browser;
 use super::cluster::{PHONE, address};
-use super::submit::has_sql;
 use integration_tests::cluster::{Cluster, signal};
+use integration_tests::processes::sql_program;
 use integration_tests::processes::{Running, command, example, root};
 use integration_tests::{ports, until};
 use rustix::process::Signal;
@@ -61,7 +61,7 @@ fn start_tour(folder: &std::path::Path, address: SocketAddr) -> Running {
 
 #[test]
 fn the_tour_finds_its_three_faults() {
-    if !has_sql() {
+    if sql_program().is_none() {
         return;
     }
     let folder = tempfile::tempdir().unwrap();

@@ -3,17 +3,7 @@
 use super::browser::{self, Page};
 use super::cluster::{PHONE, address};
 use integration_tests::cluster::Cluster;
-use integration_tests::processes::{command, example};
-use integration_tests::this_test::skip;
-
-/// Returns `true` if the program for SQL was built, which `make test` leaves out.
-pub(super) fn has_sql() -> bool {
-    let is_built = command().with_file_name("tidegate-sql").is_file();
-    if !is_built {
-        skip("the dashboard of SQL", "run `make sql-programs` first");
-    }
-    is_built
-}
+use integration_tests::processes::{example, sql_program};
 
 async fn take_role(page: &Page, cluster: &Cluster, role: &str) {
     let token = cluster.run(["token", "create", role, "--role", role]).well();
@@ -49,7 +39,7 @@ fn a_script_is_checked_corrected_and_started() {
     const SCRIPT: &str = "CREATE TABLE notes (line STRING) WITH ('connector' = 'filesystem', 'path' = '${IN}',\n\
         'format' = 'raw', 'source.monitor-interval' = '1 s'); CREATE TABLE o (note STRING) WITH ('connector' = 'print');\n\
         INSERT INTO o SELECT lin FROM notes WHERE line <> '<img src=x>'";
-    if !has_sql() {
+    if sql_program().is_none() {
         return;
     }
     let cluster = Cluster::start(["--jobmanagers", "1", "--taskmanagers", "1", "--slots", "1"]);

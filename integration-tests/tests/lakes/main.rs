@@ -7,4 +7,5 @@ mod lake;
 mod objects;
 mod parquet;
 mod proxy;
+mod sql;
 mod upserts;

@@ -1,13 +1,13 @@
 //! The connector `filesystem`: files, folders and patterns, here or in an object store.
 
 use super::avro_schema::ReadWith;
+use super::connector::{Abilities, Declaration, Listed, Reads, TableConnector, Writing};
+use super::declared::declare_options;
 use super::format::{Format, Kind};
 use super::source::{Matching, Reading};
-use super::{COMMON_OPTIONS, Rows, Table, avro_schema, inference};
-use crate::options::{Options, Setting};
-use crate::parse::TableDefinition;
+use super::{Accepts, Rows, Table, avro_schema, inference, sink};
+use crate::options::Setting;
 use crate::problem::{PlanResult, refuse};
-use crate::row::RowChange;
 use crate::row::layout::{Notation, Rules, TableRow, Typing};
 use crate::row::types;
 use arrow::datatypes::{DataType, Field, FieldRef, TimeUnit};
@@ -16,13 +16,25 @@ use tidegate::prelude::*;
 use tidegate::stream::SinkHandle;
 use tidegate_connectors::files;
 
-const OPTIONS: &[&str] = &[
-    "path",
-    "format",
-    "source.monitor-interval",
-    "sink.rolling-policy.rollover-interval",
-    "sink.rolling-policy.file-size",
-];
+declare_options! { OPTIONS:
+    /// A file, a folder or a pattern, also in an object store.
+    PATH = "path": Text;
+    /// `csv`, `json`, `parquet`, `avro`, `raw` or `debezium-json`.
+    FORMAT = "format": Text;
+    /// Follows the files, and looks for more this often. Without it, the table ends.
+    MONITOR_INTERVAL = "source.monitor-interval": Time;
+    /// Begins a new file after this time.
+    ROLL_INTERVAL = "sink.rolling-policy.rollover-interval": Time;
+    /// Begins a new file at this size.
+    FILE_SIZE = "sink.rolling-policy.file-size": Size;
+}
+
+pub const FILESYSTEM: Listed = Listed {
+    name: "filesystem",
+    options: &[OPTIONS],
+    open: |declared| Ok(Box::new(Files::new(declared)?)),
+};
+
 const ESCAPE_FORMULAS: &str = "csv.escape-formulas";
 const FORMATS: [(&str, Kind); 6] = [
     ("csv", Kind::Csv),
@@ -36,8 +48,8 @@ const FORMATS: [(&str, Kind); 6] = [
 /// Files as a table.
 pub struct Files {
     path: String,
-    pub format: Format,
-    pub monitor_interval: Option<Duration>,
+    format: Format,
+    monitor_interval: Option<Duration>,
     roll_interval: Option<Duration>,
     roll_bytes: Option<u64>,
     is_partitioned: bool,
@@ -68,16 +80,14 @@ impl Files {
         }
     }
 
-    pub fn new(
-        options: &Options,
-        table: &TableDefinition,
-        warnings: &mut Vec<String>,
-    ) -> PlanResult<Self> {
-        let format = Format::new(options, "", &FORMATS)?;
-        let of_csv: &[&str] = if format.kind == Kind::Csv { &[ESCAPE_FORMULAS] } else { &[] };
-        options.allow_with(&[COMMON_OPTIONS, OPTIONS, of_csv], &format.option_names())?;
+    fn new(declared: Declaration<'_>) -> PlanResult<Self> {
+        let format = Format::new(declared.options, "", &FORMATS)?;
+        let mut of_format = format.option_names();
+        of_format.extend((format.kind == Kind::Csv).then(|| ESCAPE_FORMULAS.to_owned()));
+        declared.check_options(&of_format)?;
 
-        let is_partitioned = !table.partitions.is_empty();
+        let Declaration { options, table, partitions, warnings, .. } = declared;
+        let is_partitioned = !partitions.is_empty();
         if is_partitioned {
             warnings.push(format!(
                 "'{}' gets no folders for PARTITIONED BY; files that are written have all columns",
@@ -86,29 +96,13 @@ impl Files {
         }
 
         Ok(Files {
-            monitor_interval: options.read("source.monitor-interval", Setting::duration)?,
-            roll_interval: options
-                .read("sink.rolling-policy.rollover-interval", Setting::duration)?,
-            roll_bytes: options.read("sink.rolling-policy.file-size", Setting::bytes)?,
+            monitor_interval: options.read(MONITOR_INTERVAL, Setting::duration)?,
+            roll_interval: options.read(ROLL_INTERVAL, Setting::duration)?,
+            roll_bytes: options.read(FILE_SIZE, Setting::bytes)?,
             is_partitioned,
             escapes_formulas: options.read(ESCAPE_FORMULAS, Setting::flag)?.unwrap_or(false),
-            ..Files::at(&options.required("path")?.value, format)
+            ..Files::at(&options.required(PATH)?.value, format)
         })
-    }
-
-    pub fn check_readable(&self) -> PlanResult {
-        match self.format.kind {
-            Kind::DebeziumJson => refuse!(
-                "files of changes can only be written; read them as 'json', with the columns `before`, `after` and op"
-            ),
-            Kind::Avro if self.monitor_interval.is_some() => {
-                refuse!("Avro files can't be followed; remove 'source.monitor-interval'")
-            }
-            kind if self.is_partitioned && kind != Kind::Parquet => refuse!(
-                "only Parquet takes columns from the names of folders; remove PARTITIONED BY"
-            ),
-            _ => Ok(()),
-        }
     }
 
     /// Returns `true` if some of its files may be those that another table writes.
@@ -126,7 +120,48 @@ impl Files {
         })
     }
 
-    pub fn read(&self, reading: &Reading<'_>) -> PlanResult<Rows> {
+    fn followed<F: files::Format>(
+        &self,
+        source: FileSource<F>,
+        on_error: OnError,
+    ) -> FileSource<F> {
+        self.monitor_interval.into_iter().fold(source.on_error(on_error), FileSource::poll_interval)
+    }
+
+    /// By default, the sink replaces the files of a run without checkpoints, which nobody expects of `INSERT INTO`.
+    fn adding<E>(&self, sink: FileSink<E>) -> FileSink<E> {
+        rolling!(self, sink.keep_earlier_output())
+    }
+}
+
+impl TableConnector for Files {
+    fn abilities(&self, _: &Table) -> Abilities {
+        let has_changes = self.format.kind == Kind::DebeziumJson;
+        Abilities {
+            reads: Some(Reads::NewRows),
+            is_endless: self.monitor_interval.is_some(),
+            has_message_metadata: false,
+            allows_lookups: self.monitor_interval.is_none(),
+            accepts: Some(if has_changes { Accepts::Changes } else { Accepts::NewRows }),
+        }
+    }
+
+    fn check_readable(&self) -> PlanResult {
+        match self.format.kind {
+            Kind::DebeziumJson => refuse!(
+                "files of changes can only be written; read them as 'json', with the columns `before`, `after` and op"
+            ),
+            Kind::Avro if self.monitor_interval.is_some() => {
+                refuse!("Avro files can't be followed; remove 'source.monitor-interval'")
+            }
+            kind if self.is_partitioned && kind != Kind::Parquet => refuse!(
+                "only Parquet takes columns from the names of folders; remove PARTITIONED BY"
+            ),
+            _ => Ok(()),
+        }
+    }
+
+    fn read(&self, reading: &Reading<'_>) -> PlanResult<Rows> {
         let Files { path, format, .. } = self;
         let table = reading.table;
         let on_error = format.on_error(&reading.on_error);
@@ -181,15 +216,7 @@ impl Files {
         })
     }
 
-    fn followed<F: files::Format>(
-        &self,
-        source: FileSource<F>,
-        on_error: OnError,
-    ) -> FileSource<F> {
-        self.monitor_interval.into_iter().fold(source.on_error(on_error), FileSource::poll_interval)
-    }
-
-    pub fn write(&self, table: &Table, rows: Rows) -> PlanResult<SinkHandle> {
+    fn write(&self, Writing { table, rows, .. }: Writing<'_>) -> PlanResult<SinkHandle> {
         let Files { path, format, .. } = self;
         let (layout, rows) = match format.kind {
             Kind::DebeziumJson => table.envelopes(rows, format, 0),
@@ -199,10 +226,7 @@ impl Files {
             }
             _ => (table.written_layout(&table.physical(), 0, &format.rules), rows),
         };
-        let records = rows
-            .filter_map(move |change: RowChange| Some(layout.row(change.after?)))
-            .hidden()
-            .boxed();
+        let records = sink::records(rows, layout);
 
         Ok(match format.kind {
             Kind::Csv => {
@@ -231,11 +255,6 @@ impl Files {
             }
             _ => records.sink("sink", self.adding(FileSink::json_lines(path))),
         })
-    }
-
-    /// By default, the sink replaces the files of a run without checkpoints, which nobody expects of `INSERT INTO`.
-    fn adding<E>(&self, sink: FileSink<E>) -> FileSink<E> {
-        rolling!(self, sink.keep_earlier_output())
     }
 }
 

@@ -6,10 +6,10 @@ mod values;
 
 pub use csv_columns::check_header;
 
+use super::Table;
 use super::files::Files;
 use super::format::{Format, Kind};
 use super::source::{IntoChange, Reading, collect};
-use super::{Connector, Table};
 use crate::problem::{PlanResult, refuse};
 use crate::row::layout::{Layout, Rules, Typing};
 use crate::row::types;
@@ -67,7 +67,7 @@ pub fn table_of(path: &str) -> PlanResult<Table> {
         format.rules.typing = Typing::Inferred;
     }
 
-    let files = Connector::Files(Files::at(path, format));
+    let files = Files::at(path, format);
     Ok(Table { doubts, ..Table::of(path, columns.into(), files) })
 }
 
@@ -81,7 +81,7 @@ fn first_records<S: Source<Item: IntoChange>>(
     source: S,
     count: usize,
 ) -> PlanResult<Vec<String>> {
-    let table = Table::of(path, Fields::empty(), Connector::BlackHole);
+    let table = Table::of(path, Fields::empty(), BlackHole);
     let rows = collect(count, |env, stop| {
         // Bad records are left to the job itself, which knows what to do with them.
         let reading = Reading {

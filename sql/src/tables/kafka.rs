@@ -1,9 +1,11 @@
 //! The connectors `kafka` and `upsert-kafka`.
 
+use super::connector::{Abilities, Declaration, Listed, Reads, TableConnector, Writing};
+use super::declared::declare_options;
 use super::format::{Format, Kind};
 use super::messages::Codec;
 use super::source::{IntoChange, Matching, Reading};
-use super::{COMMON_OPTIONS, Metadata, Rows, Table};
+use super::{Accepts, Metadata, Rows, Table};
 use crate::options::{Options, Setting};
 use crate::problem::{PlanResult, refuse};
 use crate::row::layout::{KeyRow, Layout, Notation, Rules, TableRow};
@@ -17,22 +19,42 @@ use tidegate_connectors::kafka::{
     ConsumerRecord, DeliveryGuarantee, Deserializer, StartingOffsets,
 };
 
-const OPTIONS: &[&str] = &[
-    "topic",
-    "topic-pattern",
-    "properties.*",
-    "format",
-    "value.format",
-    "key.format",
-    "key.fields",
-    "value.fields-include",
-    "scan.startup.mode",
-    "scan.startup.timestamp-millis",
-    "scan.bounded.mode",
-    "scan.topic-partition-discovery.interval",
-    "sink.delivery-guarantee",
-    "sink.transactional-id-prefix",
-];
+declare_options! { OPTIONS:
+    /// The topic. A table that is read may have several, with `;` between them.
+    TOPIC = "topic": Text;
+    /// Reads the topics whose names match this regular expression.
+    TOPIC_PATTERN = "topic-pattern": Text;
+    /// The brokers to contact first.
+    SERVERS = "properties.bootstrap.servers": Text;
+    /// Any other [property of librdkafka](../connectors/kafka.md), and [logins with tokens](../connectors/hosted-kafka.md#in-sql).
+    PROPERTIES = "properties.*": Text;
+    /// The format of values.
+    FORMAT = "format": Text;
+    /// The same; the options of the format then begin with `value.`.
+    VALUE_FORMAT = "value.format": Text;
+    /// The format of keys.
+    KEY_FORMAT = "key.format": Text;
+    /// The columns in the key, with `;` between them. `upsert-kafka` takes the primary key.
+    KEY_FIELDS = "key.fields": Text;
+    /// `EXCEPT_KEY` leaves the columns of the key out of the value.
+    VALUE_FIELDS = "value.fields-include": Text or "ALL";
+    /// `earliest-offset`, `latest-offset`, `timestamp` or `group-offsets`. The default is the last with `properties.group.id`, and otherwise the first. `upsert-kafka` always reads from the start.
+    START_MODE = "scan.startup.mode": Text;
+    /// The start for the mode `timestamp`, in milliseconds since 1970.
+    START_TIME = "scan.startup.timestamp-millis": Number;
+    /// With `latest-offset`, the table ends at the offsets that it finds at its start.
+    BOUNDED_MODE = "scan.bounded.mode": Text or "unbounded";
+    /// Looks for new partitions this often; `0` means never.
+    DISCOVERY_INTERVAL = "scan.topic-partition-discovery.interval": Time;
+    /// `at-least-once`, `exactly-once` or `none`.
+    GUARANTEE = "sink.delivery-guarantee": Text or "at-least-once";
+    /// The start of the transactional ids, which `exactly-once` needs. Each table has its own.
+    ID_PREFIX = "sink.transactional-id-prefix": Text;
+}
+
+pub const KAFKA: Listed = Listed { name: "kafka", options: &[OPTIONS], open };
+pub const UPSERT_KAFKA: Listed = Listed { name: "upsert-kafka", ..KAFKA };
+
 /// The last two are changes already, so they are neither keys nor upserts.
 const FORMATS: [(&str, Kind); 10] = [
     ("json", Kind::Json),
@@ -48,36 +70,45 @@ const FORMATS: [(&str, Kind); 10] = [
 ];
 
 /// A topic as a table.
-pub struct Kafka {
-    pub is_upsert: bool,
-    pub is_bounded: bool,
-    pub value: Format,
+struct Kafka {
+    is_upsert: bool,
+    is_bounded: bool,
+    value: Format,
     value_columns: Vec<usize>,
     key: Option<(Format, Vec<usize>)>,
     start: StartingOffsets,
     options: Options,
 }
 
+fn open(declared: Declaration<'_>) -> PlanResult<Box<dyn TableConnector>> {
+    let kafka = Kafka::new(&declared)?;
+    declared.warnings.extend(kafka.cut_times(declared.table));
+    declared.warnings.extend(kafka.ignored_start(declared.table));
+    Ok(Box::new(kafka))
+}
+
 impl Kafka {
-    pub fn new(options: &Options, table: &Table, is_upsert: bool) -> PlanResult<Self> {
+    fn new(declared: &Declaration<'_>) -> PlanResult<Self> {
+        let Declaration { options, table, .. } = *declared;
+        let is_upsert = declared.listed.name == UPSERT_KAFKA.name;
         let of_rows = &FORMATS[..FORMATS.len() - 2];
-        let part = if options.get("value.format").is_some() { "value." } else { "" };
+        let part = if options.get(VALUE_FORMAT).is_some() { "value." } else { "" };
         let value = Format::new(options, part, if is_upsert { of_rows } else { &FORMATS })?;
 
-        let key_columns = match options.get("key.fields").or(options.get("key.format")) {
+        let key_columns = match options.get(KEY_FIELDS).or(options.get(KEY_FORMAT)) {
             _ if is_upsert && table.key.is_empty() => {
                 refuse!("'upsert-kafka' needs a key; add PRIMARY KEY (..) NOT ENFORCED")
             }
             _ if is_upsert => table.key.clone(),
             Some(_)
                 if value.kind.is_debezium()
-                    && options.get("key.fields").is_none()
+                    && options.get(KEY_FIELDS).is_none()
                     && !table.key.is_empty() =>
             {
                 table.key.clone()
             }
             Some(_) => options
-                .required("key.fields")?
+                .required(KEY_FIELDS)?
                 .value
                 .split(';')
                 .map(|name| table.column(name.trim()))
@@ -89,18 +120,18 @@ impl Kafka {
 
         let of_formats: Vec<String> =
             key.iter().chain([&value]).flat_map(Format::option_names).collect();
-        options.allow_with(&[COMMON_OPTIONS, OPTIONS], &of_formats)?;
-        options.required("properties.bootstrap.servers")?;
-        options.get("topic-pattern").map_or_else(|| options.required("topic"), Ok)?;
+        declared.check_options(&of_formats)?;
+        options.required(SERVERS)?;
+        options.get(TOPIC_PATTERN).map_or_else(|| options.required(TOPIC), Ok)?;
 
         let mut value_columns = table.physical();
-        if options.read("value.fields-include", |option| {
-            option.choice(&[("ALL", false), ("EXCEPT_KEY", true)])
-        })? == Some(true)
+        if options
+            .read(VALUE_FIELDS, |option| option.choice(&[("ALL", false), ("EXCEPT_KEY", true)]))?
+            == Some(true)
         {
             value_columns.retain(|column| !key_columns.contains(column));
         }
-        let is_bounded = options.read("scan.bounded.mode", |option| {
+        let is_bounded = options.read(BOUNDED_MODE, |option| {
             option.choice(&[("unbounded", false), ("latest-offset", true)])
         })?;
 
@@ -124,7 +155,7 @@ impl Kafka {
     }
 
     /// Returns a warning for each column whose microseconds the messages have no room for.
-    pub fn cut_times(&self, table: &Table) -> Vec<String> {
+    fn cut_times(&self, table: &Table) -> Vec<String> {
         let mut parts = self.key.iter().map(|(format, _)| format).chain([&self.value]);
         if !parts.any(|format| format.kind == Kind::Avro && format.text("schema").is_none()) {
             return Vec::new();
@@ -145,8 +176,8 @@ impl Kafka {
     }
 
     /// Returns a warning if a table of upserts names a later start, from which it would lack rows.
-    pub fn ignored_start(&self, table: &Table) -> Option<String> {
-        let mode = self.options.text("scan.startup.mode")?;
+    fn ignored_start(&self, table: &Table) -> Option<String> {
+        let mode = self.options.text(START_MODE)?;
         let is_ignored = self.is_upsert && !mode.eq_ignore_ascii_case("earliest-offset");
         is_ignored.then(|| {
             format!("'{}' ignores 'scan.startup.mode': 'upsert-kafka' needs all messages to know its rows", table.name)
@@ -160,7 +191,59 @@ impl Kafka {
             .filter_map(|option| Some((option.name.strip_prefix("properties.")?, option)))
     }
 
-    pub fn read(&self, reading: &Reading<'_>) -> PlanResult<Rows> {
+    fn source<D: Deserializer<Item: IntoChange>>(
+        &self,
+        mut source: KafkaSourceBuilder<D>,
+        layout: &'static Layout,
+        reading: &Reading<'_>,
+    ) -> PlanResult<Rows> {
+        source = source
+            .starting_offsets(self.start.clone())
+            .bounded(self.is_bounded)
+            .on_error(self.value.on_error(&reading.on_error));
+        source = match self.options.get(TOPIC_PATTERN) {
+            Some(pattern) => source.topic_pattern(&pattern.value),
+            None => source.topics(self.options.required(TOPIC)?.value.split(';')),
+        };
+        if let Some(interval) = self.options.read(DISCOVERY_INTERVAL, Setting::duration)? {
+            source = source.discovery_interval((!interval.is_zero()).then_some(interval));
+        }
+
+        for (name, option) in self.properties() {
+            source = match name {
+                "bootstrap.servers" => source.bootstrap_servers(&option.value),
+                "group.id" => source.group_id(&option.value),
+                "transaction.timeout.ms" => source,
+                _ => source.property(name, &option.value),
+            };
+        }
+        Ok(reading.with(layout, source.build().map_err(Error::from)?))
+    }
+}
+
+impl TableConnector for Kafka {
+    fn abilities(&self, table: &Table) -> Abilities {
+        let is_debezium = self.value.kind.is_debezium();
+        Abilities {
+            reads: Some(if self.is_upsert || is_debezium {
+                Reads::Changes
+            } else {
+                Reads::NewRows
+            }),
+            is_endless: !self.is_bounded,
+            has_message_metadata: !is_debezium,
+            allows_lookups: false,
+            accepts: match self.value.kind {
+                _ if self.is_upsert => Some(Accepts::Upserts),
+                Kind::DebeziumJson if table.key.is_empty() => Some(Accepts::Changes),
+                Kind::DebeziumJson => Some(Accepts::KeyedChanges),
+                Kind::DebeziumAvro => None,
+                _ => Some(Accepts::NewRows),
+            },
+        }
+    }
+
+    fn read(&self, reading: &Reading<'_>) -> PlanResult<Rows> {
         if self.value.kind.is_debezium() {
             let has_schema = self
                 .value
@@ -215,38 +298,7 @@ impl Kafka {
         self.source(KafkaSource::deserializer(messages), layout, reading)
     }
 
-    fn source<D: Deserializer<Item: IntoChange>>(
-        &self,
-        mut source: KafkaSourceBuilder<D>,
-        layout: &'static Layout,
-        reading: &Reading<'_>,
-    ) -> PlanResult<Rows> {
-        source = source
-            .starting_offsets(self.start.clone())
-            .bounded(self.is_bounded)
-            .on_error(self.value.on_error(&reading.on_error));
-        source = match self.options.get("topic-pattern") {
-            Some(pattern) => source.topic_pattern(&pattern.value),
-            None => source.topics(self.options.required("topic")?.value.split(';')),
-        };
-        if let Some(interval) =
-            self.options.read("scan.topic-partition-discovery.interval", Setting::duration)?
-        {
-            source = source.discovery_interval((!interval.is_zero()).then_some(interval));
-        }
-
-        for (name, option) in self.properties() {
-            source = match name {
-                "bootstrap.servers" => source.bootstrap_servers(&option.value),
-                "group.id" => source.group_id(&option.value),
-                "transaction.timeout.ms" => source,
-                _ => source.property(name, &option.value),
-            };
-        }
-        Ok(reading.with(layout, source.build().map_err(Error::from)?))
-    }
-
-    pub fn write(&self, table: &Table, rows: Rows, skipped: usize) -> PlanResult<SinkHandle> {
+    fn write(&self, Writing { table, rows, skipped, .. }: Writing<'_>) -> PlanResult<SinkHandle> {
         let (layout, rows) = match self.value.kind {
             Kind::DebeziumJson => table.envelopes(rows, &self.value, skipped),
             _ => (table.written_layout(&self.value_columns, skipped, &self.value.rules), rows),
@@ -254,7 +306,7 @@ impl Kafka {
         let value = Codec::new(&self.value, &table.fields(&self.value_columns), layout)?;
         let is_null = value.is_null();
         let mut sink = KafkaSink::encoder(value)
-            .topic(&self.options.required("topic")?.value)
+            .topic(&self.options.required(TOPIC)?.value)
             .tombstone_if(move |message: &Outgoing| message.is_deletion || is_null(&message.row));
 
         if let Some((format, columns)) = &self.key {
@@ -290,11 +342,11 @@ impl Kafka {
         ];
         sink = match self
             .options
-            .read("sink.delivery-guarantee", |option| option.choice(&guarantees))?
+            .read(GUARANTEE, |option| option.choice(&guarantees))?
             .unwrap_or_default()
         {
             DeliveryGuarantee::ExactlyOnce => {
-                sink.exactly_once(&self.options.required("sink.transactional-id-prefix")?.value)
+                sink.exactly_once(&self.options.required(ID_PREFIX)?.value)
             }
             other => sink.delivery_guarantee(other),
         };
@@ -316,14 +368,14 @@ fn start(options: &Options) -> PlanResult<StartingOffsets> {
         ("group-offsets", Some(Group)),
         ("timestamp", None),
     ];
-    let Some(mode) = options.get("scan.startup.mode") else {
+    let Some(mode) = options.get(START_MODE) else {
         return Ok(if options.get("properties.group.id").is_some() { Group } else { Earliest });
     };
     if let Some(start) = mode.choice(&modes)? {
         return Ok(start);
     }
 
-    let option = options.required("scan.startup.timestamp-millis")?;
+    let option = options.required(START_TIME)?;
     let millis = option.value.parse().map_err(|_| option.invalid("milliseconds since 1970"))?;
     Ok(StartingOffsets::Timestamp(Timestamp(millis)))
 }

@@ -2,7 +2,7 @@
 
 use super::postgres::{Postgres, json_layout, quoted};
 use super::source::{Reading, collect};
-use super::{Connector, Table, postgres_scan};
+use super::{Table, postgres_scan};
 use crate::calc::{Numbered, Program};
 use crate::row::cast::cast;
 use crate::row::layout::{Layout, TableRow};
@@ -36,13 +36,10 @@ pub struct LookupTable {
 
 impl LookupTable {
     pub fn finder(self: Arc<Self>) -> Result<Finder> {
-        match &self.table.connector {
-            Connector::Postgres(postgres) => self.clone().in_database(postgres),
-            _ => Ok(Box::new(move |_| self.load())),
-        }
+        self.table.connector.finder(self.clone())
     }
 
-    fn load(&self) -> Result<Arc<Index>> {
+    pub(super) fn load(&self) -> Result<Arc<Index>> {
         /// One subtask reads while the others wait. An error isn't kept, so that a restart tries again.
         static LOADING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
 
@@ -89,7 +86,7 @@ impl LookupTable {
         Ok(Arc::new(index))
     }
 
-    fn in_database(self: Arc<Self>, postgres: &Postgres) -> Result<Finder> {
+    pub(super) fn in_database(self: Arc<Self>, postgres: &Postgres) -> Result<Finder> {
         let key_columns: Vec<usize> = self.keys.iter().map(|(column, _)| *column).collect();
         let key_layout = json_layout(&self.table.fields(&key_columns));
         let mut database = Database::new(postgres, &self.table.fields(&self.columns), key_layout)?;

@@ -1,92 +1,101 @@
 //! Tables of PostgreSQL: `jdbc` writes them, reads them once or looks rows up, and `postgres-cdc` follows their changes.
 
+use super::connector::{Abilities, Declaration, Listed, Reads, TableConnector, Writing};
+use super::declared::declare_options;
+use super::lookup::{Finder, LookupTable};
 use super::postgres_scan::Scan;
 use super::source::{Matching, Reading};
-use super::{COMMON_OPTIONS, Rows, Table};
+use super::{Accepts, Rows, Table, sink};
 use crate::options::Options;
 use crate::problem::{PlanResult, refuse};
 use crate::row::layout::{KeyRow, Layout, Notation, Rules, TableRow};
 use arrow::datatypes::{DataType, Fields};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use std::sync::Arc;
 use tidegate::prelude::*;
 use tidegate::stream::SinkHandle;
 use tidegate_connectors::postgres::Queries;
+
+declare_options! { OPTIONS:
+    /// The database, as `jdbc:postgresql://host:5432/database`.
+    URL = "url": Text;
+    /// The table, with its schema if that is needed.
+    TABLE = "table-name": Text;
+    /// The user.
+    USERNAME = "username": Text;
+    /// The user's password.
+    PASSWORD = "password": Secret;
+}
+
+declare_options! { LOG_OPTIONS:
+    /// The server, instead of `url`.
+    HOST = "hostname": Text;
+    /// The port of `hostname`.
+    PORT = "port": Number or "5432";
+    /// The database at `hostname`.
+    DATABASE = "database-name": Text;
+    /// The schema of the table.
+    SCHEMA = "schema-name": Text;
+    /// The replication slot. Each table needs its own.
+    SLOT = "slot.name": Text;
+    /// The publication with the table. By default, it has the name of the slot.
+    PUBLICATION = "publication.name": Text;
+}
+
+pub const JDBC: Listed = Listed {
+    name: "jdbc",
+    options: &[OPTIONS],
+    open: |declared| Ok(Box::new(Postgres::of_jdbc(&declared)?)),
+};
+
+pub const POSTGRES_CDC: Listed = Listed {
+    name: "postgres-cdc",
+    options: &[OPTIONS, LOG_OPTIONS],
+    open: |declared| Ok(Box::new(Postgres::of_log(&declared)?)),
+};
 
 /// A table in a database.
 pub struct Postgres {
     pub url: String,
     pub table: String,
     /// The replication slot, if it is followed.
-    pub slot: Option<String>,
+    slot: Option<String>,
     publication: Option<String>,
 }
 
 impl Postgres {
-    pub fn of_jdbc(options: &Options) -> PlanResult<Self> {
-        options.allow_only(&[COMMON_OPTIONS, &["url", "table-name", "username", "password"]])?;
+    fn of_jdbc(declared: &Declaration<'_>) -> PlanResult<Self> {
+        declared.check_options(&[])?;
+        let options = declared.options;
         Ok(Postgres {
             url: with_login(url(options)?, options),
-            table: options.required("table-name")?.value.clone(),
+            table: options.required(TABLE)?.value.clone(),
             slot: None,
             publication: None,
         })
     }
 
-    pub fn of_log(options: &Options) -> PlanResult<Self> {
-        options.allow_only(&[
-            COMMON_OPTIONS,
-            &[
-                "url",
-                "hostname",
-                "port",
-                "database-name",
-                "schema-name",
-                "table-name",
-                "username",
-                "password",
-                "slot.name",
-                "publication.name",
-            ],
-        ])?;
-        let url = match options.text("hostname") {
+    fn of_log(declared: &Declaration<'_>) -> PlanResult<Self> {
+        declared.check_options(&[])?;
+        let options = declared.options;
+        let url = match options.text(HOST) {
             None => url(options)?,
             Some(host) => {
-                let port = options.text("port").unwrap_or("5432".to_owned());
+                let port = &options.required(PORT)?.value;
                 format!(
                     "postgresql://{host}:{port}/{}",
-                    utf8_percent_encode(
-                        &options.required("database-name")?.value,
-                        NON_ALPHANUMERIC
-                    )
+                    utf8_percent_encode(&options.required(DATABASE)?.value, NON_ALPHANUMERIC)
                 )
             }
         };
 
-        let schema = options.text("schema-name").map_or(String::new(), |schema| schema + ".");
+        let schema = options.text(SCHEMA).map_or(String::new(), |schema| schema + ".");
         Ok(Postgres {
             url: with_login(url, options),
-            table: schema + &options.required("table-name")?.value,
-            slot: Some(options.required("slot.name")?.value.clone()),
-            publication: options.text("publication.name"),
+            table: schema + &options.required(TABLE)?.value,
+            slot: Some(options.required(SLOT)?.value.clone()),
+            publication: options.text(PUBLICATION),
         })
-    }
-
-    pub fn read(&self, reading: &Reading<'_>) -> Rows {
-        let Some(slot) = &self.slot else {
-            let columns = reading.table.fields(reading.columns);
-            let scan = Scan {
-                url: self.url.clone(),
-                table: self.table.clone(),
-                query: self.query(&columns, "true"),
-            };
-            return reading.with(json_layout(&columns), scan);
-        };
-
-        let rules = Rules { key: reading.table.key_names(), ..Rules::default() };
-        let layout = reading.layout(&reading.table.physical(), &rules, Matching::ByName);
-        let source = layout.during(|| PostgresSource::<KeyRow, TableRow>::table(&self.table));
-        let source = self.publication.iter().fold(source, |source, name| source.publication(name));
-        reading.with(layout, source.url(&self.url).slot(slot).on_error(reading.on_error.clone()))
     }
 
     /// Returns the query for some columns of the rows that meet a condition. Each row is one JSON text.
@@ -109,8 +118,45 @@ impl Postgres {
             Queries::quote_table(&self.table)
         )
     }
+}
 
-    pub fn write(&self, table: &Table, rows: Rows, skipped: usize) -> SinkHandle {
+impl TableConnector for Postgres {
+    fn abilities(&self, table: &Table) -> Abilities {
+        if self.slot.is_some() {
+            return Abilities {
+                reads: Some(Reads::Changes),
+                is_endless: true,
+                ..Abilities::default()
+            };
+        }
+        Abilities {
+            reads: Some(Reads::NewRows),
+            allows_lookups: true,
+            accepts: Some(if table.key.is_empty() { Accepts::NewRows } else { Accepts::Upserts }),
+            ..Abilities::default()
+        }
+    }
+
+    fn read(&self, reading: &Reading<'_>) -> PlanResult<Rows> {
+        let Some(slot) = &self.slot else {
+            let columns = reading.table.fields(reading.columns);
+            let scan = Scan {
+                url: self.url.clone(),
+                table: self.table.clone(),
+                query: self.query(&columns, "true"),
+            };
+            return Ok(reading.with(json_layout(&columns), scan));
+        };
+
+        let rules = Rules { key: reading.table.key_names(), ..Rules::default() };
+        let layout = reading.layout(&reading.table.physical(), &rules, Matching::ByName);
+        let source = layout.during(|| PostgresSource::<KeyRow, TableRow>::table(&self.table));
+        let source = self.publication.iter().fold(source, |source, name| source.publication(name));
+        Ok(reading
+            .with(layout, source.url(&self.url).slot(slot).on_error(reading.on_error.clone())))
+    }
+
+    fn write(&self, Writing { table, rows, skipped, .. }: Writing<'_>) -> PlanResult<SinkHandle> {
         let layout = table.written_layout(&table.physical(), skipped, &Rules::default());
         let key = table.key.iter().map(|column| table.columns[*column].name());
         let sink = PostgresSink::<TableRow>::table(&self.table)
@@ -118,17 +164,15 @@ impl Postgres {
             .columns(layout.names.iter().copied())
             .upsert_on(key);
 
-        if table.key.is_empty() {
-            return rows
-                .filter_map(move |change| Some(layout.row(change.after?)))
-                .hidden()
-                .sink("sink", sink);
-        }
-        let changes = rows.map(move |change| {
-            let [before, after] = [change.before, change.after].map(|row| Some(layout.row(row?)));
-            Change { key: (), before, after }
-        });
-        changes.hidden().sink("sink", sink.changes())
+        Ok(if table.key.is_empty() {
+            sink::records(rows, layout).sink("sink", sink)
+        } else {
+            sink::changes(rows, layout).sink("sink", sink.changes())
+        })
+    }
+
+    fn finder(&self, lookup: Arc<LookupTable>) -> Result<Finder> {
+        lookup.in_database(self)
     }
 }
 
@@ -141,7 +185,7 @@ pub fn quoted(name: &str) -> String {
 }
 
 fn url(options: &Options) -> PlanResult<String> {
-    let option = options.required("url")?;
+    let option = options.required(URL)?;
     let url = option.value.trim_start_matches("jdbc:");
     if !url.starts_with("postgresql://") && !url.starts_with("postgres://") {
         refuse!(at: option.position, "invalid 'url': only PostgreSQL is supported, as in 'jdbc:postgresql://host:5432/database'");
@@ -150,7 +194,7 @@ fn url(options: &Options) -> PlanResult<String> {
 }
 
 fn with_login(mut url: String, options: &Options) -> String {
-    for (option, parameter) in [("username", "user"), ("password", "password")] {
+    for (option, parameter) in [(USERNAME, "user"), (PASSWORD, "password")] {
         if let Some(value) = options.text(option) {
             url.push(if url.contains('?') { '&' } else { '?' });
             url += &format!("{parameter}={}", utf8_percent_encode(&value, NON_ALPHANUMERIC));

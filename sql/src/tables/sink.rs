@@ -1,10 +1,10 @@
 //! Turns the rows of a query into the records of a table.
 
+use super::connector::Writing;
 use super::format::Format;
-use super::{Connector, Rows, Table};
+use super::{Rows, Table};
 use crate::problem::PlanResult;
-use crate::row::layout::{Layout, Rules};
-use crate::row::text::{self, Style};
+use crate::row::layout::{Layout, Rules, TableRow};
 use crate::row::{Row, RowChange, Value, types};
 use arrow::datatypes::{DataType, Fields};
 use tidegate::prelude::*;
@@ -53,14 +53,8 @@ impl Table {
     }
 
     /// Writes rows that start with `keys` extra values.
-    pub fn write(&self, rows: Rows, keys: usize) -> PlanResult<SinkHandle> {
-        match &self.connector {
-            Connector::Files(files) => files.write(self, rows),
-            Connector::Kafka(kafka) => kafka.write(self, rows, keys),
-            Connector::Postgres(postgres) => Ok(postgres.write(self, rows, keys)),
-            Connector::Print { prefix } => Ok(print(rows, self.columns.clone(), prefix.clone())),
-            Connector::BlackHole | Connector::Program { .. } => Ok(rows.sink("sink", BlackHole)),
-        }
+    pub fn write(&self, rows: Rows, keys: usize, on_error: OnError) -> PlanResult<SinkHandle> {
+        self.connector.write(Writing { table: self, rows, skipped: keys, on_error })
     }
 
     /// Returns the layout of Debezium's envelopes, and the rows for it. As in Flink, an update is a deletion and an insertion.
@@ -102,15 +96,16 @@ impl Table {
     }
 }
 
-fn print(rows: Rows, columns: Fields, prefix: String) -> SinkHandle {
-    let lines = rows.flat_map(move |change| {
-        let show = |row| {
-            text::show_all(row, columns.iter().map(|column| column.data_type()), Style::Output)
-        };
-        change
-            .versions()
-            .map(|(kind, row)| format!("{prefix}{kind}[{}]", text::printable(&show(row))))
-            .collect::<Vec<_>>()
+/// Returns the records for a sink that only takes new rows.
+pub(super) fn records(rows: Rows, layout: &'static Layout) -> DataStream<TableRow> {
+    rows.filter_map(move |change| Some(layout.row(change.after?))).hidden().boxed()
+}
+
+/// Returns the changes for a sink that finds the key of each in its rows.
+pub(super) fn changes(rows: Rows, layout: &'static Layout) -> DataStream<Change<(), TableRow>> {
+    let changes = rows.map(move |change| {
+        let [before, after] = [change.before, change.after].map(|row| Some(layout.row(row?)));
+        Change { key: (), before, after }
     });
-    lines.hidden().sink("sink", Print::new())
+    changes.hidden().boxed()
 }

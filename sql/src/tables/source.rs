@@ -1,6 +1,6 @@
 //! Runs a connector's source with the columns of a table, and gives each row its origin.
 
-use super::{Connector, Metadata, Rows, Table};
+use super::{Metadata, Rows, Table};
 use crate::problem::PlanResult;
 use crate::row::layout::{KeyRow, Layout, Rules, TableRow};
 use crate::row::{Origin, Row, RowChange, Value};
@@ -47,12 +47,7 @@ pub(super) enum Matching {
 
 impl Reading<'_> {
     pub fn start(&self) -> PlanResult<Rows> {
-        match &self.table.connector {
-            Connector::Files(files) => files.read(self),
-            Connector::Kafka(kafka) => kafka.read(self),
-            Connector::Postgres(postgres) => Ok(postgres.read(self)),
-            _ => unreachable!("the plan has checked that it is readable"),
-        }
+        self.table.connector.read(self)
     }
 
     pub(super) fn index_of(&self, column: usize) -> Option<usize> {

@@ -101,11 +101,15 @@ fn convert(values: &ArrayRef, to: &DataType) -> Result<ArrayRef> {
 /// Returns `true` if a cast either keeps a value or fails. Others would round it, or make it up.
 fn keeps_meaning(from: &DataType, to: &DataType) -> bool {
     use DataType::{
-        Binary, Date32, FixedSizeBinary, Float32, Float64, LargeBinary, Time64, Timestamp, Utf8,
+        Binary, Date32, Decimal128, FixedSizeBinary, Float32, Float64, LargeBinary, Time32, Time64,
+        Timestamp, Utf8,
     };
 
     match (from, to) {
-        (Float32, Float64) | (Binary, LargeBinary | FixedSizeBinary(_)) => true,
+        (Decimal128(_, from_scale), Decimal128(_, to_scale)) => from_scale <= to_scale,
+        (Time32(_), Time64(_))
+        | (Float32, Float64)
+        | (Binary, LargeBinary | FixedSizeBinary(_)) => true,
         (Utf8, Date32 | Time64(_) | Timestamp(..)) | (Date32 | Time64(_) | Timestamp(..), Utf8) => {
             true
         }

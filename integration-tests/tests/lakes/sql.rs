@@ -1,0 +1,92 @@
+//! SQL's tables of Iceberg, as another project reads them.
+
+use crate::lake::Lake;
+use integration_tests::kafka::{Topic, broker};
+use integration_tests::processes::{Ended, run_command, sql_program};
+use serde_json::{Value, json};
+
+const WITH: &str = "WITH ('connector' = 'iceberg', 'uri' = '${CATALOG}', 'catalog-database' = '@')";
+
+fn attempt(lake: &Lake, script: &str) -> Ended {
+    let program = sql_program().expect("the test has looked for it");
+    run_command(lake.command(program).arg(lake.expand(script)).arg("--parallelism=2"))
+}
+
+/// Runs a script, and returns the rows of its table `t`, with their values as Python prints them.
+fn rows_after(lake: &Lake, script: &str) -> Value {
+    let ended = attempt(lake, script);
+    assert_eq!(ended.code, Some(0), "{}", ended.stderr);
+    lake.python(
+        "rows = catalog().load_table('@.t').scan().to_arrow().to_pylist()
+         show(sorted([str(value) for value in row.values()] for row in rows))",
+    )
+}
+
+#[test]
+fn each_type_arrives_whole() {
+    let Some(lake) = sql_program().and(Lake::new()) else { return };
+    let columns = [
+        ("TINYINT", "-128", "-128"),
+        ("BIGINT", "9223372036854775807", "9223372036854775807"),
+        ("BOOLEAN", "TRUE", "True"),
+        ("FLOAT", "1.5", "1.5"),
+        ("DECIMAL(20, 2)", "'12345678901234567.89'", "12345678901234567.89"),
+        ("STRING", "'ü'", "ü"),
+        ("BYTES", "'ab'", "b'ab'"),
+        ("DATE", "'1969-12-31'", "1969-12-31"),
+        ("TIME", "'10:20:30'", "10:20:30"),
+        ("TIMESTAMP(0)", "'2026-01-02 03:04:05'", "2026-01-02 03:04:05+00:00"),
+        ("TIMESTAMP(6)", "'2026-01-02 03:04:05.000006'", "2026-01-02 03:04:05.000006+00:00"),
+        ("ARRAY<INT>", "ARRAY[1, 2]", "[1, 2]"),
+        ("DOUBLE", "NULL", "None"),
+    ];
+    let declared: Vec<_> =
+        (0..).zip(columns).map(|(number, (kind, ..))| format!("c{number} {kind}")).collect();
+    let values = columns.map(|(kind, value, _)| format!("CAST({value} AS {kind})"));
+
+    let script = format!(
+        "CREATE TABLE t ({}) PARTITIONED BY (c7) {WITH}; INSERT INTO t SELECT {}",
+        declared.join(", "),
+        values.join(", ")
+    );
+    assert_eq!(rows_after(&lake, &script), json!([columns.map(|(.., read)| read)]));
+    assert_eq!(lake.python("show(catalog().load_table('@.t').spec().fields[0].name)"), "c7");
+}
+
+#[test]
+fn a_primary_key_replaces_and_deletes_rows() {
+    let Some((lake, broker)) = sql_program().and(Lake::new()).zip(broker()) else { return };
+    let table =
+        format!("CREATE TABLE t (n INT NOT NULL, shop STRING PRIMARY KEY NOT ENFORCED) {WITH};");
+    rows_after(&lake, &format!("{table} INSERT INTO t VALUES (1, 'a'), (2, 'b'), (3, 'c')"));
+
+    let topic = Topic::new(broker, "shops", 1);
+    topic.append(0, Some("a"), Some(br#"{"n":7}"#), 1);
+    topic.append(0, Some("b"), None, 2);
+    topic.flush();
+    let copy = format!(
+        "{table} CREATE TABLE s (n INT, shop STRING PRIMARY KEY NOT ENFORCED) WITH ('connector' = 'upsert-kafka',
+            'topic' = '{}', 'properties.bootstrap.servers' = '{broker}', 'key.format' = 'raw', 'value.format' = 'json',
+            'scan.bounded.mode' = 'latest-offset');
+        INSERT INTO t SELECT * FROM s",
+        topic.name
+    );
+    assert_eq!(rows_after(&lake, &copy), json!([["3", "c"], ["7", "a"]]));
+}
+
+#[test]
+fn a_row_that_does_not_fit_fails_the_job_or_becomes_a_dead_letter() {
+    let Some(lake) = sql_program().and(Lake::new()) else { return };
+    lake.python(
+        "catalog().create_namespace('@')
+         catalog().create_table('@.t', pa.schema([('m', pa.decimal128(4, 2))]))",
+    );
+    let script =
+        format!("CREATE TABLE t (m DECIMAL(9, 1)) {WITH}; INSERT INTO t VALUES (100.5), (1.5)");
+    let advice = "SET 'table.exec.on-error' = 'dead-letters'";
+
+    let ended = attempt(&lake, &script);
+    assert!(ended.stderr.contains(advice), "{ended:?}");
+    assert_eq!(rows_after(&lake, &format!("{advice}; {script}")), json!([["1.50"]]));
+    assert!(std::fs::read_to_string(lake.path("dead-letters.jsonl")).unwrap().contains("100.5"));
+}

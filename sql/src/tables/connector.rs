@@ -1,0 +1,139 @@
+//! The list of connectors, and what each does for its tables.
+
+use super::declared::{TableOption, declare_options};
+use super::lookup::{Finder, LookupTable};
+use super::source::Reading;
+use super::{Accepts, Rows, Table, files, iceberg, kafka, postgres, print};
+use crate::options::Options;
+use crate::problem::PlanResult;
+use std::any::Any;
+use std::sync::Arc;
+use tidegate::prelude::{OnError, Result};
+use tidegate::stream::SinkHandle;
+
+/// The values of the option `connector`.
+pub const CONNECTORS: &[Listed] = &[
+    files::FILESYSTEM,
+    kafka::KAFKA,
+    kafka::UPSERT_KAFKA,
+    postgres::JDBC,
+    postgres::POSTGRES_CDC,
+    iceberg::ICEBERG,
+    print::PRINT,
+    print::BLACKHOLE,
+];
+
+declare_options! { COMMON_OPTIONS:
+    /// One of the connectors below.
+    CONNECTOR = "connector": Text;
+    /// A quiet partition of this table no longer holds windows back after this time.
+    IDLE_TIMEOUT = "scan.watermark.idle-timeout": Time;
+}
+
+/// A connector in the list.
+pub struct Listed {
+    pub name: &'static str,
+    pub options: &'static [&'static [TableOption]],
+    pub open: fn(Declaration<'_>) -> PlanResult<Box<dyn TableConnector>>,
+}
+
+impl Listed {
+    pub fn options(&self) -> impl Iterator<Item = &'static TableOption> {
+        self.options.iter().copied().flatten()
+    }
+}
+
+/// A `CREATE TABLE`, as its connector sees it.
+pub struct Declaration<'a> {
+    pub listed: &'a Listed,
+    /// It has its columns and its key, but no connector yet.
+    pub table: &'a Table,
+    pub partitions: &'a [String],
+    /// Those with a default are always there.
+    pub options: &'a Options,
+    pub warnings: &'a mut Vec<String>,
+}
+
+impl Declaration<'_> {
+    /// Refuses the options that belong neither to the connector nor to its formats.
+    pub fn check_options(&self, of_formats: &[String]) -> PlanResult {
+        let declared = COMMON_OPTIONS.iter().chain(self.listed.options());
+        let mut names: Vec<_> = declared.map(|option| option.name).collect();
+        names.extend(of_formats.iter().map(String::as_str));
+        self.options.allow_only(&[&names])
+    }
+}
+
+/// The statements in which a table may stand. By default, there are none.
+#[derive(Clone, Copy, Default)]
+pub struct Abilities {
+    pub reads: Option<Reads>,
+    pub is_endless: bool,
+    /// Its records have a topic, a partition, an offset and a time.
+    pub has_message_metadata: bool,
+    pub allows_lookups: bool,
+    pub accepts: Option<Accepts>,
+}
+
+/// The rows that a table's source emits.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Reads {
+    NewRows,
+    /// Upserts, and deletions that have only the key.
+    Changes,
+}
+
+/// The rows that a job is about to write.
+pub struct Writing<'a> {
+    pub table: &'a Table,
+    pub rows: Rows,
+    /// The number of values before the columns in each row.
+    pub skipped: usize,
+    pub on_error: OnError,
+}
+
+/// The place of a table's rows. A plan calls only the methods that its [`Abilities`] promise.
+pub trait TableConnector: Any + Send + Sync {
+    fn abilities(&self, table: &Table) -> Abilities;
+
+    /// Refuses the options that only a table for writing may have.
+    fn check_readable(&self) -> PlanResult {
+        Ok(())
+    }
+
+    fn read(&self, reading: &Reading<'_>) -> PlanResult<Rows> {
+        Err(reading.table.unreadable())
+    }
+
+    fn write(&self, writing: Writing<'_>) -> PlanResult<SinkHandle> {
+        Err(writing.table.unwritable())
+    }
+
+    /// Prepares the lookups of one subtask. By default, each process reads all rows once.
+    fn finder(&self, lookup: Arc<LookupTable>) -> Result<Finder> {
+        Ok(Box::new(move |_| lookup.load()))
+    }
+}
+
+/// A stream of a program in Rust, which the job adds itself.
+pub struct OfProgram {
+    pub is_bounded: bool,
+}
+
+impl TableConnector for OfProgram {
+    fn abilities(&self, _: &Table) -> Abilities {
+        Abilities {
+            reads: Some(Reads::NewRows),
+            is_endless: !self.is_bounded,
+            ..Abilities::default()
+        }
+    }
+}
+
+/// Returns `true` if a connector declares this option as a secret.
+pub fn is_secret_option(name: &str) -> bool {
+    CONNECTORS
+        .iter()
+        .flat_map(Listed::options)
+        .any(|option| option.name == name && option.is_secret())
+}

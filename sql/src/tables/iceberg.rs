@@ -1,0 +1,118 @@
+//! The connector `iceberg`: it appends to a table in a REST catalog, or upserts by the primary key.
+
+use super::connector::{Abilities, Declaration, Listed, TableConnector, Writing};
+use super::declared::declare_options;
+use super::{Accepts, Table, sink};
+use crate::problem::{PlanResult, refuse};
+use crate::row::layout::{Notation, Rules};
+use arrow::datatypes::{DataType, Field, FieldRef, TimeUnit};
+use tidegate::connectors::Tls;
+use tidegate::prelude::*;
+use tidegate::stream::SinkHandle;
+
+declare_options! { OPTIONS:
+    /// The URL of the catalog, which ends before `/v1`.
+    URI = "uri": Text;
+    /// Only `rest`.
+    CATALOG_TYPE = "catalog-type": Text or "rest";
+    /// Flink needs it; here it has no effect.
+    CATALOG_NAME = "catalog-name": Text;
+    /// The namespace of the table.
+    DATABASE = "catalog-database": Text or "default_database";
+    /// The name of the table in the catalog. By default, it is that in the script.
+    TABLE = "catalog-table": Text;
+    /// The warehouse, in catalogs that have several.
+    WAREHOUSE = "warehouse": Text;
+    /// The login of a client of OAuth 2, as `id:secret`.
+    CREDENTIAL = "credential": Secret;
+    /// The scope for `credential`.
+    SCOPE = "scope": Text or "catalog";
+    /// The URL that issues tokens for `credential`. By default, the catalog does.
+    TOKEN_URL = "oauth2-server-uri": Text;
+    /// A fixed bearer token.
+    TOKEN = "token": Secret;
+    /// A PEM file with the private authority of the catalog.
+    AUTHORITY = "ssl.ca.location": Text;
+    /// A table upserts if it has a primary key, so this must agree with that.
+    UPSERTS = "write.upsert.enabled": Flag;
+    /// Commits a snapshot this often. The default is 1 minute, and 5 for upserts.
+    ROLL_INTERVAL = "sink.rolling-policy.rollover-interval": Time;
+    /// Commits earlier once a file would have about this size.
+    FILE_SIZE = "write.target-file-size-bytes": Size or "128 MB";
+    /// The time for which the job waits for a catalog or a bucket that fails.
+    OUTAGE_TIMEOUT = "outage-timeout": Time or "2 min";
+}
+
+pub const ICEBERG: Listed = Listed { name: "iceberg", options: &[OPTIONS], open };
+
+fn open(declared: Declaration<'_>) -> PlanResult<Box<dyn TableConnector>> {
+    declared.check_options(&[])?;
+    let Declaration { options, table, partitions, .. } = declared;
+    options.required(CATALOG_TYPE)?.choice(&[("rest", ())])?;
+    if let Some(option) = options.get(UPSERTS)
+        && option.flag()? == table.key.is_empty()
+    {
+        refuse!(at: option.position, "a table of 'iceberg' upserts if it has a PRIMARY KEY, and only then; change that or '{UPSERTS}'");
+    }
+
+    let name = options.text(TABLE).unwrap_or(table.name.clone());
+    let name = format!("{}.{name}", options.required(DATABASE)?.value);
+    let mut sink = IcebergSink::rest(&options.required(URI)?.value, name)
+        .with_columns(table.columns.iter().map(for_iceberg).collect())
+        .partition_by(partitions)
+        .upsert_on(table.key_names());
+
+    for option in &options.0 {
+        sink = match option.name.as_str() {
+            WAREHOUSE => sink.warehouse(&option.value),
+            CREDENTIAL => {
+                let (id, secret) = option.value.split_once(':').unwrap_or(("", &option.value));
+                sink.credential(id, secret)
+            }
+            SCOPE => sink.scope(&option.value),
+            TOKEN_URL => sink.token_url(&option.value),
+            TOKEN => sink.token(&option.value),
+            AUTHORITY => sink.tls(Tls::new().authority(&option.value)),
+            ROLL_INTERVAL => sink.roll_every(option.duration()?),
+            FILE_SIZE => sink.roll_bytes(option.bytes()?),
+            OUTAGE_TIMEOUT => sink.outage_timeout(option.duration()?),
+            _ => sink,
+        };
+    }
+    Ok(Box::new(sink))
+}
+
+impl TableConnector for IcebergSink {
+    fn abilities(&self, table: &Table) -> Abilities {
+        let accepts = if table.key.is_empty() { Accepts::NewRows } else { Accepts::Upserts };
+        Abilities { accepts: Some(accepts), ..Abilities::default() }
+    }
+
+    fn write(
+        &self,
+        Writing { table, rows, skipped, on_error }: Writing<'_>,
+    ) -> PlanResult<SinkHandle> {
+        let rules = Rules { notation: Notation::Arrow, ..Rules::default() };
+        let layout = table.written_layout(&table.physical(), skipped, &rules);
+        let sink = self.clone().on_error(on_error);
+
+        Ok(if table.key.is_empty() {
+            sink::records(rows, layout).sink("sink", sink)
+        } else {
+            sink::changes(rows, layout).sink("sink", sink.changes())
+        })
+    }
+}
+
+/// Returns a column whose timestamps are in UTC, so that they fit Iceberg's with and without a time zone.
+fn for_iceberg(column: &FieldRef) -> Field {
+    let data_type = match column.data_type() {
+        DataType::Timestamp(unit, _) => {
+            DataType::Timestamp(TimeUnit::Millisecond.max(*unit), Some("+00:00".into()))
+        }
+        DataType::List(item) => DataType::List(for_iceberg(item).into()),
+        DataType::Struct(fields) => DataType::Struct(fields.iter().map(for_iceberg).collect()),
+        other => other.clone(),
+    };
+    Field::clone(column).with_data_type(data_type)
+}
