@@ -13,9 +13,6 @@ use std::collections::VecDeque;
 use tidegate::operator::{Either, StateVisitor};
 use tidegate::prelude::*;
 
-/// The milliseconds by which a row may still change after it has expired: the step before sweeps only a few times in a second.
-const SWEEP_DELAY_MILLIS: i64 = 1_000;
-
 /// A join that stores the rows of both sides.
 #[derive(Clone)]
 pub struct Join {
@@ -24,9 +21,20 @@ pub struct Join {
     pub bounds: Option<Bounds>,
     /// `true` for a side whose rows ignore the time to live.
     pub never_expires: [bool; 2],
-    /// Outer rows change, and the results are summed or ranked, so no pair may stay beside the next version of its row. A row that
-    /// has expired gets no new pairs, but it is kept until its partners have expired too, so that they can take the old ones back.
-    pub counts_once: bool,
+    pub expiry: Expiry,
+}
+
+/// The way in which rows end under a time to live.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Expiry {
+    /// A row has its pairs until the next sweep.
+    Swept,
+    /// The results are summed or ranked. A row's pairs don't change once its time is over, however late the sweep is, because
+    /// later steps may have forgotten them.
+    Exact,
+    /// Besides that, outer rows change, and no pair may stay beside the next version of its row. A row that has expired is kept
+    /// until its partners have too, so that they can take their pairs back.
+    WithPartners,
 }
 
 /// The least and the most milliseconds by which the right row of a pair may be later than the left one.
@@ -67,12 +75,27 @@ impl Join {
         match self.bounds {
             Some(bounds) => Some(bounds.last_partner(side, time)),
             None if self.never_expires[side] => None,
-            None if self.counts_once => {
-                let last_partner = context.due(time)?.0.saturating_add(SWEEP_DELAY_MILLIS);
-                context.due(Timestamp(last_partner))
-            }
+            None if self.expiry == Expiry::WithPartners => context.due(context.due(time)?),
             None => context.due(time),
         }
+    }
+
+    /// Returns the number of rows at the start of a side whose time to live is over.
+    fn count_expired(&self, sides: &Sides, side: Side, context: &Context) -> usize {
+        let is_over = |row: &Stored| context.due(row.time).is_some_and(|due| due <= context.time);
+        if self.never_expires[side] { 0 } else { sides[side].partition_point(is_over) }
+    }
+
+    /// Returns the place of a row. Of equal rows that expire, it is the oldest living one: the others may stand for any of them,
+    /// so they must not expire first.
+    fn find(&self, sides: &Sides, side: Side, row: &[Value], context: &Context) -> Option<usize> {
+        let rows = &sides[side];
+        let expires = context.timing.expires() && !self.never_expires[side];
+        let start = if expires { self.count_expired(sides, side, context) } else { rows.len() };
+
+        let places = (start..rows.len()).chain((0..start).rev());
+        self.slots[side]
+            .find(places.map(|index| (index, &rows[index].row)), self.pairing.values(side, row))
     }
 
     /// Returns the pairs of a row, each with the index of its partner.
@@ -116,9 +139,9 @@ impl Join {
             row: self.slots[side].store(self.pairing.values(side, row)),
         };
         let mut pairs = self.candidates(side, &own, &sides[side.other()]);
-        if self.counts_once {
-            let expiry = |index: usize| context.due(sides[side.other()][index].time);
-            pairs.retain(|(index, _)| expiry(*index).is_none_or(|expiry| expiry > own.time));
+        if self.expiry != Expiry::Swept {
+            let expired = self.count_expired(sides, side.other(), context);
+            pairs.retain(|(index, _)| *index >= expired);
         }
         self.pairing.check(&mut pairs, &context.rejects)?;
         own.partners = pairs.len() as u64;
@@ -151,18 +174,28 @@ impl Join {
     }
 
     fn remove(&self, sides: &mut Sides, side: Side, row: &[Value], context: &mut Context) {
-        let rows = sides[side].iter().map(|stored| &stored.row).enumerate().rev();
-        let found = self.slots[side].find(rows, self.pairing.values(side, row));
+        let found = self.find(sides, side, row, context);
         // It is missing only if it has expired.
         let Some(own) = found.and_then(|index| sides[side].remove(index)) else { return };
 
         // A pair on which the condition fails has been reported when it was new.
         let mut pairs = self.candidates(side, &own, &sides[side.other()]);
         self.pairing.condition.run(&mut pairs);
-        if self.counts_once && pairs.len() as u64 > own.partners {
-            // The others were too far apart for a pair, by the time to live that applied then.
-            pairs.sort_by_key(|(index, _)| sides[side.other()][*index].time.0.abs_diff(own.time.0));
-            pairs.truncate(own.partners as usize);
+        match self.expiry {
+            Expiry::Swept => {}
+            Expiry::WithPartners if !self.never_expires[side] => {
+                // Any further rows were too far away for a pair, by the time to live that applied then.
+                if pairs.len() as u64 > own.partners {
+                    pairs.sort_by_key(|(index, _)| {
+                        sides[side.other()][*index].time.0.abs_diff(own.time.0)
+                    });
+                    pairs.truncate(own.partners as usize);
+                }
+            }
+            Expiry::Exact | Expiry::WithPartners => {
+                let expired = self.count_expired(sides, side.other(), context);
+                pairs.retain(|(index, _)| *index >= expired);
+            }
         }
 
         for (index, pair) in pairs {

@@ -4,6 +4,7 @@
 use super::flow::{Demand, position_or_push};
 use super::reader::{Counting, Reader};
 use super::{Planner, Traits};
+use crate::operators::join::Expiry;
 use crate::settings::COUNTED_ROWS;
 
 /// The reason why rows may be taken back at any later time.
@@ -70,15 +71,26 @@ impl Planner<'_> {
         kept
     }
 
-    /// Returns `true` if a join whose outer rows change must be able to take back their pairs with expired partners.
-    pub(super) fn counts_outer_rows_once(&mut self, kept: [bool; 2], demand: &Demand) -> bool {
-        let is_needed = kept == [false; 2] && self.outlasts(Lasting::AsResults, demand.counting());
-        if is_needed {
+    /// Returns the way in which the rows of a join without a window expire.
+    pub(super) fn expiry_of_join(
+        &mut self,
+        has_outer_changes: bool,
+        kept: [bool; 2],
+        demand: &Demand,
+    ) -> Expiry {
+        if kept == [true; 2] || !self.outlasts(Lasting::AsResults, demand.counting()) {
+            return Expiry::Swept;
+        }
+        if !has_outer_changes {
+            return Expiry::Exact;
+        }
+
+        if kept == [false; 2] {
             let warning = "with 'table.exec.state.ttl', a row that changes in an outer join loses its pairs with forgotten \
                            partners, and so do the totals over them; this join keeps its rows for twice that time";
             position_or_push(&mut self.warnings, warning.to_owned());
         }
-        is_needed
+        Expiry::WithPartners
     }
 
     /// Warns of what a time to live does to a step whose rows change.

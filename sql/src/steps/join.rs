@@ -8,7 +8,7 @@ use super::flow::{Compiled, Demand, Time, Wanted, check_repeatable};
 use super::{Lasting, Planner, Relation, Step, Traits};
 use crate::functions::markers::AS_OF;
 use crate::operators::as_of::AsOf;
-use crate::operators::join::{Bounds, Join};
+use crate::operators::join::{Bounds, Expiry, Join};
 use crate::operators::pairing::{Pairing, Side};
 use crate::operators::slots::Slots;
 use crate::operators::stateful::{Stateful, Timing};
@@ -345,10 +345,12 @@ impl Planner<'_> {
         let node = match step.method {
             Method::Symmetric(bounds) => {
                 let never_expires = self.kept_sides(lasting, [left.lasting, right.lasting], demand);
-                let counts_once = has_outer_changes
-                    && step.timing.expires()
-                    && self.counts_outer_rows_once(never_expires, demand);
-                let join = Join { pairing, slots, bounds, never_expires, counts_once };
+                let expiry = if step.timing.expires() {
+                    self.expiry_of_join(has_outer_changes, never_expires, demand)
+                } else {
+                    Expiry::Swept
+                };
+                let join = Join { pairing, slots, bounds, never_expires, expiry };
                 Node::Join(flows, Stateful::new(join, step.timing, parameters))
             }
             _ => {

@@ -1,7 +1,7 @@
 //! Joins against nested loops.
 
 use super::*;
-use crate::operators::join::{Bounds, Join};
+use crate::operators::join::{Bounds, Expiry, Join};
 use crate::operators::pairing::{Pairing, Side};
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ fn join(is_outer: [bool; 2], bounds: Option<Bounds>) -> Join {
         slots: [slots(1), slots(1)],
         bounds,
         never_expires: [false; 2],
-        counts_once: true,
+        expiry: if bounds.is_some() { Expiry::Swept } else { Expiry::WithPartners },
     }
 }
 
@@ -138,5 +138,41 @@ proptest! {
 
         let fit = |left: &Numbers, right: &Numbers| (left[1].unwrap() - right[1].unwrap()).abs() < SECONDS_TO_LIVE;
         prop_assert_eq!(step.result(), nested_loops(&tables, [true, is_full], fit));
+    }
+}
+
+#[test]
+fn of_equal_rows_the_oldest_is_deleted() {
+    let timing = Timing::AtOnce { time_to_live: Some(10_000) };
+    let mut step = Step::new(join([true, false], None), timing);
+    let same = || row(&[Some(1), Some(1)]);
+
+    // Each row is deleted after six seconds, when the next one is there.
+    push(&mut step, 0, Side::Left, RowChange::insert(same()));
+    for _ in 0..6 {
+        step.harness.advance(Duration::from_secs(6)).unwrap();
+        push(&mut step, 0, Side::Left, RowChange::insert(same()));
+        push(&mut step, 0, Side::Left, RowChange::delete(same()));
+    }
+    push(&mut step, 0, Side::Left, RowChange::delete(same()));
+
+    assert_eq!(step.result(), sorted([]));
+}
+
+#[test]
+fn the_pairs_of_an_expired_row_no_longer_change_before_its_sweep() {
+    let of = |value| row(&[Some(1), Some(value)]);
+    for expiry in [Expiry::Exact, Expiry::WithPartners] {
+        let join = Join { expiry, never_expires: [false, true], ..join([true, false], None) };
+        let mut step = Step::new(join, Timing::AtOnce { time_to_live: Some(100) });
+        push(&mut step, 0, Side::Right, RowChange::insert(of(7)));
+        push(&mut step, 0, Side::Left, RowChange::insert(of(100)));
+        for millis in [1, 100] {
+            step.harness.advance(Duration::from_millis(millis)).unwrap();
+        }
+
+        push(&mut step, 0, Side::Right, RowChange::new(Some(of(7)), Some(of(8))));
+
+        assert_eq!(step.result(), sorted([vec![Some(100), Some(7)]]));
     }
 }
