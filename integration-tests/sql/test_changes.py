@@ -255,9 +255,31 @@ class Changes(WithTables):
         row = {"k": 1, "m": "a"}
         self.send("s", (1, {"op": "c", "after": row, "source": {}}), (1, {"op": "d", "before": row, "source": {}}))
 
-        ended = attempt(table + "SELECT * FROM s")
-        self.assertEqual(ended.returncode, 1)
-        self.assertRegex(ended.stderr, r"\(k\).*\(m\)|\(m\).*\(k\)")
+        followed = postgres("postgres-cdc", self.database("k bigint PRIMARY KEY, m text UNIQUE"))
+
+        for declared in (table, f"CREATE TABLE s (k BIGINT, m STRING PRIMARY KEY) {followed}"):
+            ended = attempt(declared + "SELECT * FROM s", f"--checkpoint-dir={folder()}")
+            self.assertEqual(ended.returncode, 1)
+            self.assertRegex(ended.stderr, r"\(k\).*\(m\)|\(m\).*\(k\)")
+
+    def test_an_update_renews_its_row_in_a_join_that_sees_no_change(self) -> None:
+        tables = "SET 'table.exec.state.ttl' = '3 s';" + self.topic("s", PAIRS, UPSERTS) + self.topic("e", PAIRS, PLAIN)
+        with self.running(tables + "SELECT e.v FROM e JOIN s ON e.k = s.k", "--format=json") as job:
+            # Each round takes half a second at least.
+            for value in range(9):
+                self.upsert("s", (1, value))
+                self.wait_for_sweep()
+            self.upsert("s", (1, 9))
+            self.upsert("e", (1, 77))
+            self.wait_for_line(job, '"after":{"v":77}')
+
+    def test_a_folder_that_is_empty_at_first_may_get_a_header(self) -> None:
+        place = folder()
+        followed = files(place, "csv", ", 'source.monitor-interval' = '50 ms'")
+        with self.running(f"CREATE TABLE e (a INT, b INT) {followed} SELECT * FROM e", "--format=json") as job:
+            wait_until(lambda: newest_checkpoint(self.state) > 0)
+            (place / "1").write_text("b,a\n2,1\n")
+            self.wait_for_line(job, '{"a":1,"b":2}')
 
     def test_microseconds_are_copied(self) -> None:
         columns = "k BIGINT, t TIMESTAMP(6), PRIMARY KEY (k, t)"
@@ -372,6 +394,8 @@ class Changes(WithTables):
             "finest TIME(7)": (60_000_000_000, "00:01:00"),
             "endless TIMESTAMP(6)": (9223372036825200000, "9999-12-31 23:59:59"),
             "ever TIMESTAMP(3)": (-9223372036832400000, "0001-01-01 00:00:00"),
+            "zoned TIMESTAMP_LTZ(6)": ("-infinity", "0001-01-01 00:00:00"),
+            "most TIMESTAMP(9)": (2**63 - 1, "9999-12-31 23:59:59"),
             "d DATE": (19889, "2024-06-15"),
             "c TIME": (36_001_000_000, "10:00:01"),
         }

@@ -75,13 +75,16 @@ class Files(unittest.TestCase):
     def test_each_file_has_its_own_header(self) -> None:
         for first, second in [
             ("a,b,,\n1,100,,\n", "b,a,,\n200,2,,\n"),
+            ("a,b,,\n1,100,note,\n" + "0,0,,\n" * 6000, "b,a,,\n200,2,,\n"),
             ("  \na,b\n1,100\n", "a,b,c,c\n2,200,0,0\n"),
             ("sep=;\na;b\n1;100\n" + "0;0\n" * 6000, "sep=:\na:b\n2:200\n"),
         ]:
             self.assertEqual(answer("SELECT sum(a), sum(b) FROM " + written(a=first, b=second)), counted([[3, 300]]))
 
         self.assertEqual(answer("SELECT sum(column3) FROM " + written(a="a,,\n1,2,3\n", b="a,,\n4,5,6\n")), counted([[9]]))
-        self.assert_says("SELECT * FROM " + written(a="a,,\n1,2,3\n", b=",,a\n4,5,6\n"), "different headers", exit_code=1)
+        later = written(a="a,,\n1,,\n", b="a,,\n4,5,6\n")
+        self.assertEqual(answer(f"SELECT * FROM {later}"), counted([[1, None, None], [4, 5, 6]]))
+        self.assert_says("SELECT * FROM " + written(a="a\n1\n", b="a,c,c\n2,3,4\n"), "two columns named 'c'")
 
     def test_a_row_that_looks_like_the_header_is_a_row(self) -> None:
         self.assertEqual(answer("SELECT * FROM " + written(a="a,b,n\nB,A,1\na,a,2\n")), counted([["B", "A", 1], ["a", "a", 2]]))
@@ -119,11 +122,15 @@ class Files(unittest.TestCase):
             run(table + "INSERT INTO x VALUES (1)")
             self.assertEqual(answer(table + "SELECT * FROM x"), counted([[1]]))
 
-    def test_a_first_row_that_looks_like_a_delimiter_comes_back(self) -> None:
-        for text in ("sep=;", "SEP=,"):
+    def test_a_first_row_that_readers_would_skip_comes_back(self) -> None:
+        for text in ("sep=;", "SEP=,", " "):
             table = f"CREATE TABLE x (a STRING) {files(folder(), 'csv')}"
             run(table + f"INSERT INTO x VALUES ('{text}'), ('b')")
             self.assertEqual(answer(table + "SELECT * FROM x"), counted([[text], ["b"]]))
+
+        tabs = "CREATE TABLE x (a STRING, b STRING)" + files(folder(), "csv", ", 'csv.field-delimiter' = '\t'")
+        run(tabs + "INSERT INTO x VALUES (NULL, NULL), ('x', 'y')")
+        self.assertEqual(answer(tabs + "SELECT * FROM x"), counted([[None, None], ["x", "y"]]))
 
     def test_a_lone_null_comes_back(self) -> None:
         text = run("SELECT * FROM (VALUES (1), (NULL), (3)) AS v (n)", "--format=csv")

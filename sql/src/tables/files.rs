@@ -181,7 +181,7 @@ impl TableConnector for Files {
                 let layout =
                     layout(if is_by_name { Matching::ByName } else { Matching::ByPosition });
 
-                let source = FileSource::csv::<TableRow>(path).skip_lines(format.skipped_lines);
+                let source = FileSource::csv::<TableRow>(path);
                 let source = match format.has_header {
                     Some(has_header) => source.header(has_header),
                     None => source.header_if_named(layout.names),

@@ -61,8 +61,6 @@ pub struct Format {
     pub rules: Rules,
     pub delimiter: Option<u8>,
     pub has_header: Option<bool>,
-    /// The lines of CSV above the first row, if its columns go by position although it has a header.
-    pub skipped_lines: u64,
     /// The start of its options' names, such as `value.json.`.
     prefix: String,
     options: Options,
@@ -85,7 +83,6 @@ impl Format {
             },
             delimiter: None,
             has_header: None,
-            skipped_lines: 0,
             prefix: String::new(),
             options: Options::default(),
         }

@@ -120,7 +120,11 @@ impl<T: DeserializeOwned> Csv<T> {
             return;
         };
 
-        let mut matches = fields.match_names(&self.header);
+        // Only one field can have the empty name, so further columns without one go by their position.
+        let unnamed = (1..).zip(&mut self.names).filter(|(_, name)| name.trim().is_empty());
+        unnamed.skip(1).for_each(|(number, name)| *name = format!("column{number}"));
+
+        let mut matches = fields.match_names(&self.names);
         // If each comma is followed by a space, the space belongs to the separator.
         self.dialect.is_spaced = matches.renamed.iter().any(|(column, _)| *column > 0)
             && self.header.iter().skip(1).all(|name| name.starts_with(' '));

@@ -101,6 +101,21 @@ impl CsvOut {
         cell.starts_with(['\t', '\r']) || has_sign && !is_number
     }
 
+    /// Keeps readers from skipping the first line of a file, which is at `start`.
+    #[cold]
+    fn protect_first_line(&self, out: &mut Vec<u8>, start: usize) {
+        let line = out[start..].split(|byte| *byte == b'\n').next().unwrap_or_default();
+
+        if declared_separator(line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line)).is_some() {
+            // Only in the first line does `sep=;` name a delimiter.
+            out.insert(start, b'\n');
+        } else if line.trim_ascii().is_empty() {
+            let first_field = line.iter().take_while(|byte| **byte != self.delimiter).count();
+            out.insert(start + first_field, b'"');
+            out.insert(start, b'"');
+        }
+    }
+
     /// Writes finished rows again, with their formulas as text.
     fn escape(&self, rows: &[u8], out: &mut Vec<u8>) -> csv::Result<()> {
         let reader =
@@ -131,7 +146,7 @@ impl<T: Serialize + 'static> Encode<T> for CsvOut {
     }
 
     fn encode(&mut self, value: &T, out: &mut Vec<u8>) -> Result<(), String> {
-        let begins_file = self.writer.is_none() && !self.headed && !self.header;
+        let mut begins_file = self.writer.is_none() && !self.headed && !self.header;
         let writer = match &mut self.writer {
             Some(writer) => writer,
             None => {
@@ -144,6 +159,7 @@ impl<T: Serialize + 'static> Encode<T> for CsvOut {
                     let columns = Columns::of(value)?;
                     if !columns.is_empty() {
                         writer.write_record(columns).map_err(reason)?;
+                        begins_file = true;
                     }
                 }
                 self.writer.insert(writer)
@@ -155,14 +171,14 @@ impl<T: Serialize + 'static> Encode<T> for CsvOut {
         writer.flush().map_err(|error| error.to_string())?;
 
         let mut rows = self.buffer.0.lock();
-        // In the first line, readers would take a row such as `sep=;` for the name of a delimiter. They skip an empty line.
-        if begins_file && rows.strip_suffix(b"\n").and_then(declared_separator).is_some() {
-            out.push(b'\n');
-        }
+        let start = out.len();
         if self.escapes_formulas && rows.iter().any(|byte| b"=+-@\t\r".contains(byte)) {
-            return self.escape(&std::mem::take(&mut *rows), out).map_err(reason);
+            self.escape(&std::mem::take(&mut *rows), out).map_err(reason)?;
         }
         out.append(&mut rows);
+        if begins_file {
+            self.protect_first_line(out, start);
+        }
         Ok(())
     }
 }

@@ -166,10 +166,11 @@ impl<'de> Visitor<'de> for Cell<'_> {
         if is_csv && (text.is_empty() || self.rules.null_text.as_deref() == Some(text)) {
             return Ok(Value::Null);
         }
+        let infinity = || debezium_times::infinity(text).filter(|_| self.rules.is_from_debezium);
         if let DataType::Timestamp(..) = self.column.data_type
-            && let Ok(millis) = text.parse()
+            && let Some(number) = text.parse().ok().or_else(infinity)
         {
-            return self.visit_i64(millis);
+            return self.visit_i64(number);
         }
         if self.is_inferred() && self.would_cut(text) {
             return self.finish(Err(text::invalid(text, &self.column.data_type)));

@@ -11,16 +11,16 @@ const MOST_USUAL_MILLIS: u64 = 10_000_000_000_000;
 /// The nanoseconds of those four months.
 const LEAST_USUAL_NANOS: u64 = 1000 * MOST_USUAL_MILLIS;
 
-/// The numbers for PostgreSQL's `infinity` and `-infinity`, in any unit.
+/// The numbers for PostgreSQL's `infinity` and `-infinity`. As nanoseconds, they are the ends of `i64`.
 const INFINITY: i64 = 9_223_372_036_825_200_000;
 const MINUS_INFINITY: i64 = -9_223_372_036_832_400_000;
 
 /// Converts a timestamp. `named_unit` is the one that the script names for columns with more than three digits.
 pub(super) fn timestamp(number: i64, column: &Column, named_unit: Option<TimeUnit>) -> i64 {
     match number {
-        INFINITY => return time::RANGE.end - SECOND_MICROS,
+        INFINITY | i64::MAX => return time::RANGE.end - SECOND_MICROS,
         // The year 1, because databases know no year 0.
-        MINUS_INFINITY => return time::RANGE.start + 366 * DAY_MICROS,
+        MINUS_INFINITY | i64::MIN => return time::RANGE.start + 366 * DAY_MICROS,
         _ => {}
     }
 
@@ -100,4 +100,13 @@ pub(super) fn time_of_day(number: i64, column: &Column) -> Option<i64> {
         _ => number,
     };
     (0..DAY_MICROS).contains(&micros).then_some(micros)
+}
+
+/// Returns the number for an infinity of `timestamptz`, which Debezium sends as a word.
+pub(super) fn infinity(word: &str) -> Option<i64> {
+    match word {
+        "infinity" => Some(INFINITY),
+        "-infinity" => Some(MINUS_INFINITY),
+        _ => None,
+    }
 }

@@ -120,17 +120,6 @@ pub(super) fn infer(path: &str, format: &mut Format) -> PlanResult<Inferred> {
     if *delimiter != b',' && !is_declared && files.iter().all(|(other, _)| other == delimiter) {
         format.delimiter = Some(*delimiter);
     }
-    if needs_positions(records) {
-        let start = above_header(&lines[0]);
-        if lines.iter().any(|file| file.get(start) != lines[0].get(start)) {
-            refuse!(
-                "the files at {path} have columns without a name, and different headers; name all columns"
-            );
-        }
-        format.delimiter = Some(*delimiter);
-        format.has_header = Some(false);
-        format.skipped_lines = 1 + start as u64;
-    }
 
     let mut columns = Vec::new();
     for (_, records) in &files {
@@ -139,6 +128,16 @@ pub(super) fn infer(path: &str, format: &mut Format) -> PlanResult<Inferred> {
     let mut inferred = Inferred::default();
     let sampled = lines.iter().map(Vec::len).sum();
     for column in columns {
+        let is_doubled = |header: &StringRecord| {
+            header.iter().filter(|name| name.trim() == column.name).count() > 1
+        };
+        if !column.name.is_empty() && files.iter().any(|(_, records)| is_doubled(&records[0])) {
+            let doubt = format!(
+                "a file at {path} has two columns named '{:.80}', of which the last is read; rename one",
+                column.name
+            );
+            inferred.doubts.push((Some(inferred.columns.len()), text::printable(&doubt)));
+        }
         inferred.add(path, &column.name, &of_cells(&column.cells), &column.cells, sampled);
     }
 
@@ -154,18 +153,6 @@ pub(super) fn infer(path: &str, format: &mut Format) -> PlanResult<Inferred> {
         inferred.doubts.push((None, doubt));
     }
     Ok(inferred)
-}
-
-/// Returns `true` if values are in columns that only their position tells apart. A spreadsheet's empty columns don't count,
-/// because another file may have its named ones in another order.
-fn needs_positions(records: &[StringRecord]) -> bool {
-    let is_blank = |record: &StringRecord, position: usize| {
-        record.get(position).is_none_or(|cell| cell.trim().is_empty())
-    };
-    let unnamed: Vec<_> =
-        (0..records[0].len()).filter(|position| is_blank(&records[0], *position)).collect();
-    unnamed.len() > 1
-        && records.iter().any(|record| unnamed.iter().any(|position| !is_blank(record, *position)))
 }
 
 /// A column with its sampled cells.
