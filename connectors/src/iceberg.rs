@@ -198,7 +198,12 @@ impl IcebergSink {
 
     fn wanted<T: Serialize + DeserializeOwned>(&self) -> Result<Wanted<'_>> {
         let columns = self.columns.clone().map_or_else(columns_of::<T>, Ok)?;
-        Ok(Wanted { columns, partitioning: &self.partitioning, key: &self.key })
+        Ok(Wanted {
+            columns,
+            partitioning: &self.partitioning,
+            key: &self.key,
+            is_primary_key: self.columns.is_some(),
+        })
     }
 
     fn check_table(&self, wanted: &Wanted<'_>, takes_changes: bool) -> Result {

@@ -12,6 +12,7 @@ use iceberg::spec::{
     StructType, Transform, Type,
 };
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use tidegate_engine::error::{Error, Result};
 
 const EXPECTED_PARTITION: &str =
@@ -23,6 +24,8 @@ pub(super) struct Wanted<'a> {
     pub partitioning: &'a [String],
     /// The columns of upserts.
     pub key: &'a [String],
+    /// `true` if the key claims to be that of the table, as a `PRIMARY KEY` does.
+    pub is_primary_key: bool,
 }
 
 impl Wanted<'_> {
@@ -105,6 +108,22 @@ impl Wanted<'_> {
         )
     }
 
+    fn check_key(&self, schema: &Schema, table: &str) -> Result {
+        let key: BTreeSet<_> =
+            key_columns(schema, self.key)?.iter().map(|column| column.id).collect();
+        let of_table: BTreeSet<_> = schema.identifier_field_ids().collect();
+        if !self.is_primary_key || of_table.is_empty() || key == of_table {
+            return Ok(());
+        }
+
+        let names: Vec<_> = of_table.iter().filter_map(|id| schema.name_by_field_id(*id)).collect();
+        Err(Error::user(format_args!(
+            "the table {table} has the key ({}), so upserts by ({}) would replace other rows; declare its own PRIMARY KEY",
+            names.join(", "),
+            self.key.join(", ")
+        )))
+    }
+
     /// Returns the table's schema with columns for new optional fields. Fails unless the records fit that.
     fn extended_schema(&self, table: &Table) -> Result<Schema> {
         let Table { name, metadata, .. } = table;
@@ -134,7 +153,8 @@ impl Wanted<'_> {
             )));
         }
 
-        if !key_columns(&schema, self.key)?.is_empty() {
+        if !self.key.is_empty() {
+            self.check_key(&schema, name)?;
             table.check_upserts()?;
         }
 

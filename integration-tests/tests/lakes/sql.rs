@@ -72,6 +72,12 @@ fn a_primary_key_replaces_and_deletes_rows() {
         topic.name
     );
     assert_eq!(rows_after(&lake, &copy), json!([["3", "c"], ["7", "a"]]));
+
+    let other_key = format!(
+        "CREATE TABLE t (n INT PRIMARY KEY, shop STRING) {WITH}; INSERT INTO t VALUES (3, 'd')"
+    );
+    let ended = attempt(&lake, &other_key);
+    assert!(ended.stderr.contains("has the key (shop)"), "{ended:?}");
 }
 
 #[test]

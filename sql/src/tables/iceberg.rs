@@ -33,6 +33,12 @@ declare_options! { OPTIONS:
     TOKEN = "token": Secret;
     /// A PEM file with the private authority of the catalog.
     AUTHORITY = "ssl.ca.location": Text;
+    /// Only `2`.
+    VERSION = "format-version": Number or "2";
+    /// Only `parquet`.
+    FILE_FORMAT = "write.format.default": Text or "parquet";
+    /// Lets the job resume from a savepoint that is older than its rows in the table. Later rows are then written twice.
+    ALLOW_REEMIT = "sink.allow-reemit": Flag or "false";
     /// A table upserts if it has a primary key, so this must agree with that.
     UPSERTS = "write.upsert.enabled": Flag;
     /// Commits a snapshot this often. The default is 1 minute, and 5 for upserts.
@@ -48,7 +54,13 @@ pub const ICEBERG: Listed = Listed { name: "iceberg", options: &[OPTIONS], open 
 fn open(declared: Declaration<'_>) -> PlanResult<Box<dyn TableConnector>> {
     declared.check_options(&[])?;
     let Declaration { options, table, partitions, .. } = declared;
-    options.required(CATALOG_TYPE)?.choice(&[("rest", ())])?;
+    for (name, only) in [(CATALOG_TYPE, "rest"), (VERSION, "2"), (FILE_FORMAT, "parquet")] {
+        options.required(name)?.choice(&[(only, ())])?;
+    }
+    // The sink checks those with a transform.
+    for column in partitions.iter().filter(|partition| !partition.ends_with(')')) {
+        table.column(column)?;
+    }
     if let Some(option) = options.get(UPSERTS)
         && option.flag()? == table.key.is_empty()
     {
@@ -69,6 +81,7 @@ fn open(declared: Declaration<'_>) -> PlanResult<Box<dyn TableConnector>> {
                 let (id, secret) = option.value.split_once(':').unwrap_or(("", &option.value));
                 sink.credential(id, secret)
             }
+            ALLOW_REEMIT => sink.allow_reemit(option.flag()?),
             SCOPE => sink.scope(&option.value),
             TOKEN_URL => sink.token_url(&option.value),
             TOKEN => sink.token(&option.value),
