@@ -7,6 +7,7 @@ import subprocess
 import unittest
 import uuid
 from pathlib import Path
+from unittest.mock import patch
 
 from engines import PROGRAMS, ROOT, answer, attempt, counted, files, folder, run, saved, wait_until
 from test_edits import run_until
@@ -151,6 +152,18 @@ class Connectors(unittest.TestCase):
         query = "SELECT count(*) AS n FROM e GROUP BY TUMBLE(t, INTERVAL '1' HOUR)"
         script = "SET 'table.exec.source.idle-timeout' = '3 s';" + table.replace(BOUNDED, "") + query
         run_until(script, ['"n":1'], "--format=json", "--parallelism=3", "--checkpoint-interval=200")
+
+    def test_the_lines_for_amazons_iam_give_a_token(self) -> None:
+        """A client connects only once it has a token, and this broker then refuses its mechanism."""
+        login = """'properties.security.protocol' = 'SASL_PLAINTEXT', 'properties.sasl.mechanism' = 'AWS_MSK_IAM',
+            'properties.sasl.jaas.config' = 'software.amazon.msk.auth.iam.IAMLoginModule required;',
+            'properties.aws.region' = 'eu-west-1', 'properties.bootstrap.servers' = '${TIDEGATE_KAFKA}'"""
+        table = f"CREATE TABLE t (n INT) WITH ('connector' = 'kafka', 'topic' = 't', 'format' = 'json', {login});"
+        keys = {"AWS_ACCESS_KEY_ID": "dummy", "AWS_SECRET_ACCESS_KEY": "dummy", "AWS_ENDPOINT": "http://127.0.0.1:1"}
+
+        with patch.dict(os.environ, keys):
+            ended = attempt(table + "INSERT INTO t VALUES (1)", "--workers=1", "--restart=none")
+        self.assertIn("OAUTHBEARER mechanism handshake failed", ended.stderr)
 
     def test_a_cluster_takes_no_literal_password(self) -> None:
         options = "'connector' = 'jdbc', 'url' = 'postgres://127.0.0.1/d', 'table-name' = 't', 'password' = 'ebb'"

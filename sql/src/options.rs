@@ -101,6 +101,9 @@ pub fn has_literal_secret(name: &str, value: &str) -> bool {
     let name = name.to_lowercase();
     let secret = if let Some((_, rest)) = value.split_once("password=") {
         rest.trim_start_matches(['"', '\''])
+    } else if name.ends_with("jaas.config") && !value.contains('=') {
+        // It only names a class, as for Amazon's IAM.
+        ""
     } else if is_secret_option(&name)
         || ["password", "secret", "token", "user-info", "key.pem", "jaas.config"]
             .iter()

@@ -76,6 +76,7 @@ impl Cloud for Amazon {
 
 /// Returns the credentials that a client of S3 would use, for requests to Amazon's other services.
 pub fn amazon_credentials(variables: &[(String, String)]) -> Result<AwsCredentialProvider, String> {
+    crate::install_cryptography();
     let amazon = Amazon::configure("s3://any", &Variables::new(variables))?;
     let client = amazon.builder.build().map_err(|error| error.to_string())?;
     Ok(client.credentials().clone())

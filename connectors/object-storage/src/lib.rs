@@ -97,9 +97,7 @@ pub fn open(
         return Err(OpenError::NoBucket);
     }
 
-    // An error means that a provider is already installed, and any provider works.
-    drop(rustls::crypto::ring::default_provider().install_default());
-
+    install_cryptography();
     let url = format!("{scheme}://{bucket}");
     let variables = Variables::new(variables);
     match scheme {
@@ -130,6 +128,12 @@ pub fn is_local(url: &str) -> bool {
     let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
     host.eq_ignore_ascii_case("localhost")
         || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+}
+
+/// Without this, building a client panics.
+fn install_cryptography() {
+    // An error means that a provider is already installed, and any provider works.
+    drop(rustls::crypto::ring::default_provider().install_default());
 }
 
 fn client<C: Cloud>(

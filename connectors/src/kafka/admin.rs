@@ -55,6 +55,7 @@ impl KafkaAdmin {
         config.set("allow.auto.create.topics", "false");
 
         let errors = ClientErrors::default();
+        errors.watch_login(&config);
         let client = config
             .connect(errors.clone())
             .map_err(|error| KafkaError::Client(error.to_string()))?;

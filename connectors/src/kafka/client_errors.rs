@@ -1,10 +1,13 @@
 //! Remembers the errors that librdkafka reports in the background, so that a call that times out can say why.
 
+use super::config::Config;
+use super::tokens::renewal::Tokens;
 use rdkafka::client::ClientContext;
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::ConsumerContext;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use std::sync::Arc;
+use tidegate_engine::error::{Error, ErrorKind};
 use tidegate_engine::sync::Mutex;
 
 /// Context of a client: it remembers the last error. Clones share it.
@@ -19,16 +22,35 @@ struct ErrorState {
     is_permanent: bool,
     /// `true` after a fatal error of the client. Calls may still succeed, but the client is of no use any more.
     is_fatal: bool,
+    tokens: Option<Tokens>,
 }
 
 impl ClientErrors {
+    /// Also reports why the client's login has no token.
+    pub(crate) fn watch_login(&self, config: &Config) {
+        self.0.lock().tokens.clone_from(&config.tokens);
+    }
+
+    fn token_failure(&self) -> Option<Error> {
+        let tokens = self.0.lock().tokens.clone();
+        Some(tokens?.failure()?.within("could not get a token: ", ""))
+    }
+
     /// Returns the last error as the end of a message: `: ` and its text, or nothing.
     pub(crate) fn error_suffix(&self) -> String {
+        if let Some(failure) = self.token_failure() {
+            return format!(": {failure}");
+        }
         self.0.lock().last_error.as_ref().map(|error| format!(": {error}")).unwrap_or_default()
     }
 
     /// Returns the last error if waiting can't help: wrong credentials, or a fatal error of the client.
     pub(crate) fn permanent_error(&self) -> Option<String> {
+        if let Some(failure) =
+            self.token_failure().filter(|error| error.kind() != ErrorKind::External)
+        {
+            return Some(failure.to_string());
+        }
         let state = self.0.lock();
         if state.is_permanent { state.last_error.clone() } else { None }
     }
@@ -38,26 +60,25 @@ impl ClientErrors {
         let mut state = self.0.lock();
         // A broker may refuse the right credentials too, for example while it starts.
         if !state.is_fatal {
-            *state = ErrorState::default();
+            *state = ErrorState { tokens: state.tokens.take(), ..ErrorState::default() };
         }
     }
 
     fn record_error(&self, error: &KafkaError, reason: &str) {
         let code = error.rdkafka_error_code();
-        let is_permanent = matches!(
-            code,
-            Some(
-                RDKafkaErrorCode::Authentication
-                    | RDKafkaErrorCode::SaslAuthenticationFailed
-                    | RDKafkaErrorCode::Fatal
-            )
-        );
         // librdkafka reports the end of a partition as an error, too.
         if code == Some(RDKafkaErrorCode::PartitionEOF) {
             return;
         }
 
         let mut state = self.0.lock();
+        let is_permanent = match code {
+            // Unlike a password, a token may just have expired, or need a new connection because it names another principal.
+            Some(RDKafkaErrorCode::Authentication | RDKafkaErrorCode::SaslAuthenticationFailed) => {
+                state.tokens.is_none()
+            }
+            _ => code == Some(RDKafkaErrorCode::Fatal),
+        };
         // librdkafka reports "all brokers down" after the reason for it; keep the reason.
         let is_vaguer =
             code == Some(RDKafkaErrorCode::AllBrokersDown) && state.last_error.is_some();

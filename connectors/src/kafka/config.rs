@@ -5,12 +5,11 @@ use super::tokens::renewal::Tokens;
 use rdkafka::config::FromClientConfigAndContext;
 use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::{ClientConfig, ClientContext};
-use std::fmt;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 /// Every client that talks to a broker comes from [`Config::connect`] or goes through [`Config::log_in`].
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub(crate) struct Config {
     pub properties: ClientConfig,
     pub tokens: Option<Tokens>,
@@ -33,12 +32,6 @@ impl Config {
             })?;
         }
         Ok(client)
-    }
-}
-
-impl fmt::Debug for Config {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.properties.fmt(f)
     }
 }
 

@@ -141,6 +141,7 @@ impl<T: 'static> KafkaSink<T> {
     ) -> Result<Session> {
         let config = self.settings.client.with_login(&[], &[])?;
         let delivery = Delivery::default();
+        delivery.contact.watch_login(&config);
         let client: Arc<BaseProducer<Delivery>> = config
             .connect(delivery.clone())
             .map_err(|error| Error::user(format_args!("Kafka: {error}")))?;
@@ -238,6 +239,7 @@ impl<T: 'static> KafkaSink<T> {
     ) -> Result<(WriterThread, DeliveryMode)> {
         let delivery = Delivery::waking(context.waker(), self.outage(context));
         let config = settings.producer()?;
+        delivery.contact.watch_login(&config);
         let producer: Arc<ThreadedProducer<Delivery>> = config
             .connect(delivery.clone())
             .map_err(|error| Error::user(format_args!("Kafka: {error}")))?;

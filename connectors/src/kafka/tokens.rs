@@ -45,6 +45,7 @@ impl fmt::Debug for Token {
 /// The origin of tokens for [`Sasl::token`](super::Sasl::token). Each function that returns a token is one.
 pub trait TokenProvider: Send + Sync + 'static {
     /// Returns a fresh token. It has a thread of its own and may block, but needs a timeout. After an error it is called again.
+    /// Once the last token has expired, an [external](tidegate_engine::error::Error::external) error is an outage, and any other a refusal.
     fn token(&self) -> Result<Token>;
 }
 

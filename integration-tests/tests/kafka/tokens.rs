@@ -19,7 +19,8 @@ const SASL_ADDRESS: &str = "localhost:28094";
 const TOKEN_SECONDS: f64 = 5.0;
 
 static ISSUED: AtomicU32 = AtomicU32::new(0);
-static FAILS_ONCE: AtomicBool = AtomicBool::new(false);
+/// The number of requests that the issuer will fail.
+static FAILURES: AtomicU32 = AtomicU32::new(0);
 static IS_HELD: AtomicBool = AtomicBool::new(false);
 
 /// A broker that takes tokens without a signature, with its address for clients that need none.
@@ -64,7 +65,7 @@ fn issue(mut socket: TcpStream) -> io::Result<()> {
 
     let (status, answer) = if !request.contains(&BASE64_STANDARD.encode("job:tulip")) {
         (401, json!({ "error": "invalid_client" }))
-    } else if FAILS_ONCE.swap(false, SeqCst) {
+    } else if FAILURES.fetch_update(SeqCst, SeqCst, |left| left.checked_sub(1)).is_ok() {
         (503, json!({}))
     } else {
         ISSUED.fetch_add(1, SeqCst);
@@ -143,7 +144,11 @@ fn an_exactly_once_job_outlives_ten_tokens_and_wrong_logins_say_why() {
     for (round, number) in (0..).zip(&numbers) {
         // For longer than a token lives, the job polls none of its clients.
         IS_HELD.store((3..6).contains(&round), SeqCst);
-        FAILS_ONCE.store(round == 8, SeqCst);
+        if round == 8 {
+            // The token expires meanwhile, and a commit has to wait for the next one.
+            FAILURES.store(12, SeqCst);
+            until("the issuer has been down for a while", || FAILURES.load(SeqCst) < 5);
+        }
         input.append(0, None, Some(number), 1);
         input.flush();
         until("another token is issued", || ISSUED.load(SeqCst) > round);

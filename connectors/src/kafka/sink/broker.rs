@@ -103,6 +103,7 @@ impl Broker for KafkaBroker {
         let mut config = self.settings.transactional(&id).map_err(Error::from)?;
         Requests::enable_log(&mut config);
         let delivery = Delivery::default();
+        delivery.contact.watch_login(&config);
         let producer: Arc<BaseProducer<Delivery>> = config
             .connect(delivery.clone())
             .map_err(|error| Error::user(format_args!("Kafka: {error}")))?;

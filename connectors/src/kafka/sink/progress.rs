@@ -100,7 +100,9 @@ impl Progress {
                 // Each commit waits for the end of this topic, which only an answered fetch reports.
                 .set("fetch.wait.max.ms", "10")
                 .set("allow.auto.create.topics", "false");
-            config.connect(ClientErrors::default()).map_err(|error| {
+            let errors = ClientErrors::default();
+            errors.watch_login(&config);
+            config.connect(errors).map_err(|error| {
                 Error::external(format_args!("the progress topic '{topic}' can't be read: {error}"))
             })
         };

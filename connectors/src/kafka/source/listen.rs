@@ -127,6 +127,7 @@ impl Clients {
     fn create(&self, mut config: Config, partitions: usize) -> Result<Arc<Consumer>> {
         self.prefetch.limit(&mut config, partitions);
         TopicIds::enable(&mut config);
+        self.listener.contact.watch_login(&config);
 
         let failed =
             |error| Error::user(format_args!("could not create a client for Kafka: {error}"));

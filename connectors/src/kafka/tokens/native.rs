@@ -8,7 +8,7 @@
 use super::Token;
 use rdkafka::ClientContext;
 use rdkafka::admin::AdminClient;
-use rdkafka::bindings::{rd_kafka_oauthbearer_set_token, rd_kafka_oauthbearer_set_token_failure};
+use rdkafka::bindings::rd_kafka_oauthbearer_set_token;
 use rdkafka::client::NativeClient;
 use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext};
 use rdkafka::error::IsError;
@@ -79,11 +79,4 @@ pub(super) fn set_token(client: &NativeClient, token: &Token) -> Result<(), Stri
     // The rule comes before the colon, and the offending text after it. That may be the token.
     let reason = CStr::from_bytes_until_nul(&reason).unwrap_or_default().to_string_lossy();
     Err(reason.split(':').next().unwrap_or_default().to_owned())
-}
-
-/// Lets a client report why it has no token, as it would report a wrong password.
-pub(super) fn set_failure(client: &NativeClient, reason: &str) {
-    let reason = CString::new(reason.replace('\0', " ")).unwrap_or_default();
-    // SAFETY: the client is borrowed, so it lives. The text ends with NUL, and the call copies it.
-    unsafe { rd_kafka_oauthbearer_set_token_failure(client.ptr(), reason.as_ptr()) };
 }

@@ -71,10 +71,11 @@ impl Oidc {
         self
     }
 
-    /// Returns the issuer's answer. An error continues a sentence about the issuer.
-    async fn ask(&self) -> Result<Value, String> {
+    /// Returns the issuer's answer.
+    async fn ask(&self) -> Result<Value> {
+        let invalid = |need| Error::user(self.sentence(need));
         // A redirect could lead the secret to another service.
-        let client = client_for(&[&self.url], &self.tls)?.redirect(Policy::none());
+        let client = client_for(&[&self.url], &self.tls).map_err(invalid)?.redirect(Policy::none());
         let client = if is_local(&self.url) { client.no_proxy() } else { client };
 
         let mut form = "grant_type=client_credentials".to_owned();
@@ -83,7 +84,7 @@ impl Oidc {
         }
         let request = client
             .build()
-            .map_err(unusable)?
+            .map_err(|error| invalid(unusable(error)))?
             .post(&self.url)
             .timeout(REQUEST_TIMEOUT)
             .basic_auth(&self.client_id, Some(&self.secret))
@@ -92,7 +93,13 @@ impl Oidc {
             .body(form);
 
         let unanswered = |error: reqwest::Error| {
-            format!("does not answer: {}; check its URL", root_cause(&error.without_url()))
+            let cause = root_cause(&error.without_url());
+            let advice = if cause.contains("certificate") {
+                "name its authority with 'https.ca.location' or Oidc::tls(..)"
+            } else {
+                "check its URL"
+            };
+            Error::external(self.sentence(format!("does not answer: {cause}; {advice}")))
         };
         let mut response = request.send().await.map_err(unanswered)?;
         let body = body_of(&mut response, MAX_ANSWER_BYTES).await.map_err(unanswered)?;
@@ -103,10 +110,16 @@ impl Oidc {
 
         let reason = answer["error_description"].as_str().or(answer["error"].as_str());
         let reason = reason.unwrap_or("no reason").replace(char::is_control, " ");
-        Err(format!(
-            "answers {}: {reason:.200}; check the client's id, secret and scope",
-            response.status()
-        ))
+        let refusal = self.sentence(format!("answers {}: {reason:.200}", response.status()));
+        Err(match response.status().as_u16() {
+            408 | 429 | 500.. => Error::external(refusal),
+            _ => Error::user(format_args!("{refusal}; check the client's id, secret and scope")),
+        })
+    }
+
+    /// Completes a sentence about the issuer.
+    fn sentence(&self, fault: String) -> String {
+        format!("the issuer at {} {fault}", without_login(self.url.as_ref()))
     }
 
     fn token_in(&self, answer: &Value, asked: SystemTime) -> Result<Token, String> {
@@ -125,13 +138,9 @@ impl Oidc {
 impl TokenProvider for Oidc {
     fn token(&self) -> Result<Token> {
         let asked = SystemTime::now();
-        let token = wait(self.ask())?.and_then(|answer| self.token_in(&answer, asked));
-        token.map_err(|fault| {
-            Error::external(format_args!(
-                "the issuer at {} {fault}",
-                without_login(self.url.as_ref())
-            ))
-        })
+        let answer = wait(self.ask())??;
+        // A gateway may answer with a page of its own while the issuer is down.
+        self.token_in(&answer, asked).map_err(|fault| Error::external(self.sentence(fault)))
     }
 }
 

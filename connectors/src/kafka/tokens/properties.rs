@@ -14,6 +14,7 @@ const METHOD: &str = "sasl.oauthbearer.method";
 const URL: &str = "sasl.oauthbearer.token.endpoint.url";
 const CLIENT_ID: &str = "sasl.oauthbearer.client.id";
 const SECRET: &str = "sasl.oauthbearer.client.secret";
+const GRANT: &str = "sasl.oauthbearer.grant.type";
 const SCOPE: &str = "sasl.oauthbearer.scope";
 const EXTENSIONS: &str = "sasl.oauthbearer.extensions";
 const AUTHORITY: &str = "https.ca.location";
@@ -30,12 +31,18 @@ pub(crate) fn take_login(settings: &mut ClientSettings) -> Result<Option<Tokens>
     let is_set =
         |name, value: &str| settings.get(name).is_some_and(|set| set.eq_ignore_ascii_case(value));
     if !is_set("security.protocol", "SASL_SSL") && !is_set("security.protocol", "SASL_PLAINTEXT") {
+        if is_set(METHOD, "oidc") && !is_built_in("oidc") {
+            return Err(KafkaError::property("security.protocol", "OIDC needs it to be SASL_SSL"));
+        }
         return Ok(None);
     }
 
     let login = match settings.get(MECHANISM_PROPERTY).unwrap_or("GSSAPI") {
         "AWS_MSK_IAM" => take_iam(settings)?,
         MECHANISM if is_set(METHOD, "oidc") && !is_built_in("oidc") => {
+            if is_set(GRANT, "client_credentials") {
+                settings.remove(GRANT);
+            }
             let names = [METHOD, URL, CLIENT_ID, SECRET, SCOPE, EXTENSIONS, AUTHORITY];
             names.into_iter().filter_map(|name| Some((name, settings.remove(name)?))).collect()
         }
@@ -158,6 +165,7 @@ mod tests {
             (&OIDC[..1], "needs tokens"),
             (&OIDC[..4], "client.secret': OIDC needs it"),
             (&[&OIDC[..], &[(EXTENSIONS, "a")]].concat(), "name=value"),
+            (&[OIDC[1], ("security.protocol", "SSL")], "SASL_SSL"),
             (&[IAM], "their region"),
             (&[IAM, ("sasl.jaas.config", "IAMLoginModule required awsRoleArn=x;")], "AWS_PROFILE"),
         ] {

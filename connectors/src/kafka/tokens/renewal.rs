@@ -1,12 +1,12 @@
 //! One thread renews the token of all clients with the same login, for as long as there are any.
 
-use super::native::{AnyClient, set_failure, set_token};
+use super::native::{AnyClient, set_token};
 use super::{Token, TokenProvider};
 use crate::kit::client::retry_delay;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
-use std::{io, thread};
+use std::{fmt, io, thread};
 use tidegate_engine::error::{Error, Result, catch};
 use tidegate_engine::sync::Mutex;
 
@@ -28,6 +28,8 @@ struct State {
     token: Option<Token>,
     /// The time at which the provider is asked again.
     due: Option<SystemTime>,
+    /// The error of the last try.
+    failure: Option<Error>,
     has_thread: bool,
 }
 
@@ -45,6 +47,12 @@ impl PartialEq for Tokens {
 
 impl Eq for Tokens {}
 
+impl fmt::Debug for Tokens {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Tokens")
+    }
+}
+
 impl Tokens {
     pub fn new(provider: impl TokenProvider) -> Self {
         let shared = Shared { provider: Box::new(provider), state: Mutex::default() };
@@ -56,33 +64,42 @@ impl Tokens {
         let mut state = self.0.state.lock();
         state.clients.push(Arc::downgrade(&client));
         if let Some(token) = state.valid_token() {
-            hand_over(&*client, token);
+            // Others have accepted it, so this fails only if it has just expired.
+            drop(set_token(client.native(), token));
         }
 
         if !state.has_thread {
             let tokens = self.clone();
-            thread::Builder::new().name("tidegate-tokens".into()).spawn(move || tokens.renew())?;
+            thread::Builder::new().name("tidegate-tokens".into()).spawn(move || tokens.run())?;
             state.has_thread = true;
         }
         Ok(())
     }
 
-    fn renew(&self) {
+    /// Returns the reason why there is no valid token, once that is known.
+    pub fn failure(&self) -> Option<Error> {
+        let state = self.0.state.lock();
+        state.failure.clone().filter(|_| state.valid_token().is_none())
+    }
+
+    fn run(&self) {
         let mut retries = 0;
         while self.wait_until_due() {
-            match self.fetch() {
-                Ok((token, life)) => {
-                    retries = 0;
-                    // A connection logs in again shortly before its token expires, and the next one must be there by then.
-                    for client in self.schedule(Some(&token), life / 2) {
-                        hand_over(&*client, &token);
-                    }
-                }
-                Err(error) => {
-                    self.report(&error, retries);
-                    retries += 1;
-                }
+            let renewed = self.renew();
+            let mut state = self.0.state.lock();
+
+            let delay = match &renewed {
+                // A connection logs in again shortly before its token expires, and the next one must be there by then.
+                Ok(life) => *life / 2,
+                Err(_) => retry_delay(retries),
+            };
+            if let (Err(error), None, Some(_)) = (&renewed, &state.failure, &state.token) {
+                tracing::warn!("could not renew the token for Kafka, retrying: {error}");
             }
+
+            retries = if renewed.is_ok() { 0 } else { retries + 1 };
+            state.due = Some(SystemTime::now() + delay.max(LOOK_INTERVAL));
+            state.failure = renewed.err();
         }
     }
 
@@ -101,38 +118,22 @@ impl Tokens {
         }
     }
 
-    /// Returns a new token, and the rest of its life.
-    fn fetch(&self) -> Result<(Token, Duration)> {
+    /// Gives all clients a new token, and returns the rest of its life.
+    fn renew(&self) -> Result<Duration> {
         let token = catch(|| self.0.provider.token())?;
         let life = token.expires.duration_since(SystemTime::now()).map_err(|_| {
             Error::external("the new token has expired already; check the clock of this machine")
         })?;
-        Ok((token, life))
-    }
 
-    /// Stores the result of a try, and returns the clients that don't know it. Dropping one may block, so it needs no lock.
-    fn schedule(&self, token: Option<&Token>, delay: Duration) -> Vec<Arc<dyn AnyClient>> {
+        // Dropping the last reference to a client may block, so that happens after the lock is released.
         let mut state = self.0.state.lock();
-        state.token = token.cloned().or(state.token.take());
-        state.due = Some(SystemTime::now() + delay.max(LOOK_INTERVAL));
-        state.clients.iter().filter_map(Weak::upgrade).collect()
-    }
-
-    /// Tells the clients of a failure only once they have no valid token.
-    fn report(&self, error: &Error, retries: u32) {
-        let clients = self.schedule(None, retry_delay(retries));
-        let has_token = self.0.state.lock().valid_token().is_some();
-
-        if !has_token {
-            clients.iter().for_each(|client| set_failure(client.native(), error.message()));
-        } else if retries == 0 {
-            tracing::warn!("could not renew the token for Kafka, retrying: {error}");
+        let clients: Vec<_> = state.clients.iter().filter_map(Weak::upgrade).collect();
+        let handed = clients.iter().try_for_each(|client| set_token(client.native(), &token));
+        if handed.is_ok() {
+            state.token = Some(token);
         }
-    }
-}
+        drop(state);
 
-fn hand_over(client: &dyn AnyClient, token: &Token) {
-    if let Err(reason) = set_token(client.native(), token) {
-        set_failure(client.native(), &reason);
+        handed.map(|()| life).map_err(Error::user)
     }
 }
