@@ -1,5 +1,5 @@
 <script>
-  import { get } from './lib/api.js';
+  import { get, token } from './lib/api.js';
   import { followCluster } from './lib/cluster.svelte.js';
   import { connection } from './lib/connection.svelte.js';
   import { duration, moment } from './lib/format.js';
@@ -13,10 +13,12 @@
 
   let asked = $state(0);
   let failed = $state('');
+  let isActionRefused = $state(false);
   const now = $derived(shown());
   const summary = $derived(live.info?.summary);
   const isList = $derived(route.job === 'jobs');
   const isSaved = openOwn();
+  token.onNeeded = () => (isActionRefused = true);
 
   $effect(() => {
     void asked;
@@ -80,6 +82,9 @@
 {/if}
 
 <main id="main" tabindex="-1" data-at={now?.at}>
+  {#if isActionRefused && connection.status !== 'token'}
+    <TokenForm isForAction given={() => (isActionRefused = false)} />
+  {/if}
   {#if connection.status === 'token'}
     <TokenForm problem={connection.problem} given={() => (asked += 1)} />
   {:else if isList}

@@ -5,9 +5,10 @@ use super::cluster::{PHONE, address};
 use integration_tests::cluster::Cluster;
 use integration_tests::processes::{example, sql_program};
 
+/// Enters the token for which the page asks after a refusal.
 async fn take_role(page: &Page, cluster: &Cluster, role: &str) {
     let token = cluster.run(["token", "create", role, "--role", role]).well();
-    page.run(&format!("sessionStorage.setItem('tidegate-token', '{}')", token.trim())).await;
+    page.type_into("[name=token]", &format!("{}\n", token.trim())).await;
 }
 
 #[test]
@@ -18,6 +19,7 @@ fn a_program_is_uploaded_by_an_admin_and_started() {
         page.click("input[value=program]").await;
         page.type_into("[name=executable]", example("bottlenecks").to_str().unwrap()).await;
 
+        page.click("button.main").await;
         take_role(&page, &cluster, "submit").await;
         page.click("button.main").await;
         page.shows_times("role admin", 2).await;
@@ -48,12 +50,13 @@ fn a_script_is_checked_corrected_and_started() {
 
     browser::run(|page| async move {
         page.open(address(&cluster.url(1)), "#/jobs/submit").await;
-        take_role(&page, &cluster, "admin").await;
         page.type_into("textarea", SCRIPT).await;
         page.type_into("[type=password]", notes.path().to_str().unwrap()).await;
         page.type_into("[name=options]", "--parallelism 1").await;
         page.click("[name=records]").await;
 
+        page.click("form [type=button]").await;
+        take_role(&page, &cluster, "admin").await;
         page.click("form [type=button]").await;
         page.shows("Line 3, column 22: unknown column 'lin'").await;
         // The wrong word is selected, so typing replaces it.

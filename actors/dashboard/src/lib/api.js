@@ -24,12 +24,15 @@ export class Refused extends Error {
 export const token = {
   get: () => sessionStorage.getItem(KEY) ?? '',
   set: (value) => sessionStorage.setItem(KEY, value),
+  /** Runs when the server refuses an action. Whoever may look at a local cluster has not needed a token so far. */
+  onNeeded: () => {},
 };
 
 async function ask(path, { headers = {}, ...options } = {}) {
   if (token.get()) headers.authorization = `Bearer ${token.get()}`;
   // A path with a slash at its start belongs to Flink's API.
   const answer = await fetch(path.startsWith('/') ? `.${path}` : `./tidegate/v1/${path}`, { headers, ...options });
+  if (options.method === 'POST' && [401, 403].includes(answer.status)) token.onNeeded();
   if (!answer.ok) throw new Refused(answer.status, await answer.text());
   return answer;
 }

@@ -106,7 +106,7 @@
     <input name="options" bind:value={draft.options} autocomplete="off" spellcheck="false" placeholder="--parallelism 2 --checkpoint-dir /shared/checkpoints" />
   </label>
   <label class="field">
-    Folder on the TaskManagers at which relative paths start
+    Folder at which relative paths start; it must exist on each TaskManager
     <input name="folder" bind:value={draft.folder} spellcheck="false" placeholder="The leader's working directory" />
   </label>
   <label><input type="checkbox" name="records" bind:checked={draft.showsRecords} /> Show its records and state to all who may read</label>

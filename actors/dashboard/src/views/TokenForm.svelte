@@ -1,7 +1,7 @@
 <script>
   import { token } from '../lib/api.js';
 
-  let { problem, given } = $props();
+  let { problem = '', isForAction = false, given } = $props();
   let value = $state('');
 
   function submit(event) {
@@ -12,14 +12,17 @@
 </script>
 
 <form class="panel" onsubmit={submit}>
-  <h2>This page needs a token</h2>
+  <h2>{isForAction ? 'Enter a token that allows this, and try again' : 'This page needs a token'}</h2>
   <p class="soft">
     For a single job, it is the value of <code>TIDEGATE_TOKEN</code> in its environment. For a cluster, <code>tidegate token create</code>
     creates one. The token stays in this tab.
   </p>
-  <label>Token <input type="password" bind:value autocomplete="off" required /></label>
-  <button>Show the page</button>
-  {#if token.get()}<p role="alert">The last one was refused: {problem}</p>{/if}
+  <label>Token <input name="token" type="password" bind:value {@attach (field) => field.focus()} autocomplete="off" required /></label>
+  <div>
+    <button>{isForAction ? 'Use it' : 'Show the page'}</button>
+    {#if isForAction}<button type="button" onclick={given}>Close</button>{/if}
+  </div>
+  {#if problem && token.get()}<p role="alert">The last one was refused: {problem}</p>{/if}
 </form>
 
 <style>
