@@ -4,6 +4,7 @@ use super::rejections::Rejections;
 use crate::sync::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
+use std::ops::DerefMut;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 
@@ -57,6 +58,38 @@ pub(crate) struct Probe {
     /// The records that it still takes in this second.
     pub(super) wanted: AtomicU32,
     pub(super) findings: Mutex<Findings>,
+    counters: Mutex<Vec<Arc<Accepted>>>,
+}
+
+/// The records that one subtask has not rejected.
+#[derive(Debug, Default)]
+#[repr(align(64))]
+pub(super) struct Accepted {
+    pub total: AtomicU64,
+    /// Those that the findings have got.
+    collected: AtomicU64,
+}
+
+impl Probe {
+    #[cold]
+    pub(super) fn add_counter(&self) -> Arc<Accepted> {
+        let counter = Arc::<Accepted>::default();
+        self.counters.lock().push(counter.clone());
+        counter
+    }
+
+    /// Locks the findings, with all that the subtasks have counted.
+    fn latest(&self) -> impl DerefMut<Target = Findings> {
+        let mut findings = self.findings.lock();
+        self.counters.lock().retain(|counter| {
+            let has_subtask = Arc::strong_count(counter) > 1;
+            let total = counter.total.load(Relaxed);
+            let new = total.saturating_sub(counter.collected.swap(total, Relaxed));
+            *findings.rejections.accepted.get_or_insert(0) += new;
+            has_subtask
+        });
+        findings
+    }
 }
 
 /// The news of a worker's [`Probes`].
@@ -110,13 +143,13 @@ impl Probes {
 
     /// Reads the findings about an operator.
     pub fn read<R>(&self, operator: u32, read: impl FnOnce(&Findings) -> R) -> R {
-        read(&self.of(operator).findings.lock())
+        read(&self.of(operator).latest())
     }
 
     /// Forgets the rejections of vertices that restart, as they will reject the same records again.
     pub(super) fn reset_where(&self, vertices: impl Fn(usize) -> bool) {
         for probe in self.operators.iter().filter(|probe| vertices(probe.vertex as usize)) {
-            probe.findings.lock().rejections = Rejections::default();
+            probe.latest().rejections = Rejections::default();
         }
     }
 
@@ -133,7 +166,7 @@ impl Probes {
 
     /// Removes and returns all that is new since the last call.
     pub fn take_report(&self) -> ProbeReport {
-        let taken = self.operators.iter().map(|probe| std::mem::take(&mut *probe.findings.lock()));
+        let taken = self.operators.iter().map(|probe| std::mem::take(&mut *probe.latest()));
         let findings = (0..).zip(taken).filter(|(_, found)| *found != Findings::default());
         ProbeReport { findings: findings.collect(), own_times: self.take_own_times() }
     }

@@ -1,6 +1,6 @@
 //! The handles through which the subtask of an operator shows its records, and those that it rejects.
 
-use super::probes::{Probe, SeenRecord};
+use super::probes::{Accepted, Probe, SeenRecord};
 use super::rejections::{RejectedRecord, pattern_of};
 use super::text::{text_of, text_of_bytes};
 use crate::clock::Clock;
@@ -90,38 +90,21 @@ impl RecordTap {
 #[derive(Clone, Debug, Default)]
 pub struct RejectionLog {
     probe: Arc<Probe>,
-    /// The accepted records that the probe doesn't know yet.
-    unreported: u64,
-    /// The accepted records since the latest rejection that it knows.
-    reported: u64,
+    accepted: Option<Arc<Accepted>>,
 }
 
 impl RejectionLog {
     pub(crate) fn new(probe: Arc<Probe>) -> Self {
-        RejectionLog { probe, unreported: 0, reported: 0 }
+        RejectionLog { probe, accepted: None }
     }
 
     /// Counts records that were not rejected. Behind a filter, the numbers of the vertex don't tell those.
-    ///
-    /// A run of them is reported whenever its length has doubled, which hardly ever takes the lock.
+    /// An operator that counts them calls this before its first rejection, if only with 0.
     #[inline(always)]
     pub fn accept(&mut self, count: u64) {
-        self.unreported += count;
-        if self.unreported > self.reported {
-            self.report_accepted();
-        }
-    }
-
-    /// Ends a run of accepted records. An operator that counts those calls this before it adds a rejected one.
-    pub fn end_run(&mut self) {
-        self.report_accepted();
-        self.reported = 0;
-    }
-
-    #[cold]
-    fn report_accepted(&mut self) {
-        *self.probe.findings.lock().rejections.accepted.get_or_insert(0) += self.unreported;
-        self.reported += std::mem::take(&mut self.unreported);
+        let total = &self.accepted.get_or_insert_with(|| self.probe.add_counter()).total;
+        // Only this subtask writes it.
+        total.store(total.load(Relaxed) + count, Relaxed);
     }
 
     /// Counts a record. `origin` is called only if the record is kept as an example.
@@ -155,6 +138,20 @@ impl RejectionLog {
 mod tests {
     use super::*;
     use crate::observe::Probes;
+
+    #[test]
+    fn each_accepted_record_is_known_at_the_next_look() {
+        let probes = Probes::new([0], 1);
+        let mut log = RejectionLog::new(probes.of(0));
+        let accepted = || probes.read(0, |found| found.rejections.accepted);
+        assert_eq!(accepted(), None);
+
+        (0..30_000).for_each(|_| log.accept(1));
+        assert_eq!(accepted(), Some(30_000));
+        log.accept(1);
+        drop(log);
+        assert_eq!([accepted(), accepted()], [Some(30_001); 2]);
+    }
 
     #[test]
     fn records_are_kept_only_on_request_and_reach_the_master() {

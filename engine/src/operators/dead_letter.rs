@@ -102,7 +102,7 @@ impl<T: 'static> DeadLetterOutput<T> {
         (reason, attempts): (String, u32),
     ) {
         self.stats.dead_letters.fetch_add(1, Relaxed);
-        self.log.end_run();
+        self.log.accept(0);
         self.log.add(&reason, None, || origin.clone());
 
         let letter = DeadLetter {

@@ -148,7 +148,7 @@ impl Calc {
         let failures = self.program.run_keeping(&mut self.rows, keeps);
         if let Some(latest) = failures.last() {
             self.fails_in_filter = !latest.is_past_filters;
-            self.rejects.log.end_run();
+            self.rejects.log.accept(0);
         }
         // A row that a filter drops says nothing about the expressions after it.
         if self.fails_in_filter {
@@ -278,7 +278,7 @@ impl Calc {
     #[cold]
     fn reject(&mut self, change: &mut RowChange, reason: String) -> Result {
         let row = change.after.take().unwrap_or_default();
-        self.rejects.log.end_run();
+        self.rejects.log.accept(0);
         self.rejects.add(Failure::new(0, &row, &self.columns, reason), change.origin.as_ref())
     }
 }
