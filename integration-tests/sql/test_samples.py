@@ -55,3 +55,18 @@ class Samples(WithTables):
 
         with self.running(script, "--metrics=0", "--parallelism=1", "--source-rate=200") as job:
             wait_until(lambda: any(10_000 < one.get("pending", 0) < 20_000 for one in self.ask(job, "/figures")["vertices"]))
+
+    def test_the_backlog_of_a_followed_file_grows_while_a_slow_job_reads_one_block(self) -> None:
+        log = folder() / "log.csv"
+        log.write_text("1234567\n" * 1_000_000)
+        script = f"CREATE TABLE a (v INT) {files(log, 'csv', FOLLOWED)} SELECT * FROM a WHERE v < 0"
+
+        with self.running(script, "--metrics=0", "--parallelism=1", "--source-rate=10") as job, log.open("a") as file:
+
+            def has_backlog(rows: int) -> bool:
+                return any(rows - 2000 < one.get("pending", 0) < rows for one in self.ask(job, "/figures")["vertices"])
+
+            wait_until(lambda: has_backlog(1_000_000))
+            file.write("1234567\n" * 500_000)
+            file.flush()
+            wait_until(lambda: has_backlog(1_500_000))

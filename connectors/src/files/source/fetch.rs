@@ -10,7 +10,7 @@ use super::read_options::ReadOptions;
 use super::text::form::Form;
 use super::text::line_end::LineEnd;
 use crate::files::identity::Identity;
-use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, TryRecvError, bounded};
+use crossbeam_channel::{Receiver, RecvTimeoutError, Select, Sender, TryRecvError, bounded};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed, Ordering::SeqCst};
@@ -117,8 +117,7 @@ pub(crate) enum Event {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Extent {
     read: Arc<AtomicU64>,
-    /// The bytes of followed files that wait for the thread; 0 while it keeps up.
-    waiting: Arc<AtomicU64>,
+    arrived: Arc<AtomicU64>,
     /// The size of all files; `None` if files are followed, or for pipes and devices.
     size: Option<u64>,
 }
@@ -130,7 +129,7 @@ impl Extent {
         } else {
             None
         };
-        Extent { read: Arc::default(), waiting: Arc::default(), size }
+        Extent { read: Arc::default(), arrived: Arc::default(), size }
     }
 
     /// Returns `true` if the files are read once, and can be read again.
@@ -138,9 +137,9 @@ impl Extent {
         self.size.is_some()
     }
 
-    /// Returns the bytes of followed files that the thread had not reached at its last scan, if it is behind.
-    pub(crate) fn waiting_bytes(&self) -> Option<u64> {
-        Some(self.waiting.load(Relaxed)).filter(|bytes| *bytes > 0)
+    /// Returns the bytes of records that followed files have got in this attempt, whether they are read or not.
+    pub(crate) fn arrived_bytes(&self) -> u64 {
+        self.arrived.load(Relaxed)
     }
 
     /// Returns the number of bytes read and the size of all files.
@@ -189,7 +188,7 @@ impl Fetcher {
         let extent = Extent::new(&work);
         let thread = Thread {
             read: extent.read.clone(),
-            waiting: extent.waiting.clone(),
+            arrived: extent.arrived.clone(),
             events: events_in,
             emptied: emptied_out,
             is_awaited: is_awaited.clone(),
@@ -259,7 +258,7 @@ impl Drop for Fetcher {
 
 /// The reading thread.
 pub(crate) struct Thread {
-    pub(super) waiting: Arc<AtomicU64>,
+    pub(super) arrived: Arc<AtomicU64>,
     read: Arc<AtomicU64>,
     events: Sender<Event>,
     emptied: Receiver<Vec<u8>>,
@@ -292,6 +291,13 @@ impl Thread {
             self.waker.wake();
         }
         Ok(())
+    }
+
+    /// Waits until an event can be sent without blocking. Returns `false` if that takes longer.
+    pub(super) fn has_room_within(&self, time: Duration) -> bool {
+        let mut select = Select::new();
+        select.send(&self.events);
+        select.ready_timeout(time).is_ok()
     }
 
     fn spare(&self) -> Vec<u8> {

@@ -18,12 +18,16 @@ use crate::files::read_positions::{self, ReadPosition};
 use followed::{Arrival, Followed};
 use search::Search;
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use tidegate_engine::error::{Error, Result};
 
 /// The most open files. Others are opened again when they have grown.
 const MAX_OPEN: usize = 64;
+
+/// The interval of a job's figures.
+const GROWTH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The options for following files.
 pub(crate) struct Follow {
@@ -97,6 +101,15 @@ pub(super) fn is_mine(first_record: u64, (subtask, parallelism): (u32, u32)) -> 
     (first_record >> 32) % u64::from(parallelism.max(1)) == u64::from(subtask)
 }
 
+/// Waits until the subtask has room. A slow one takes minutes for a block, and its backlog grows meanwhile.
+fn count_growth_while_waiting(thread: &Thread, path: &Path, length: &mut u64) {
+    while !thread.has_room_within(GROWTH_INTERVAL) {
+        let growth = path.metadata().map_or(0, |file| file.len().saturating_sub(*length));
+        thread.arrived.fetch_add(growth, Relaxed);
+        *length += growth;
+    }
+}
+
 /// The reason to stop following.
 pub(super) enum Stop {
     Gone,
@@ -126,6 +139,8 @@ pub(super) struct Follower<'a> {
     /// The open files. The last one was read most recently.
     open: VecDeque<usize>,
     search: Search,
+    /// The size of all blocks so far.
+    sent_bytes: u64,
 }
 
 impl<'a> Follower<'a> {
@@ -140,6 +155,7 @@ impl<'a> Follower<'a> {
             next: work.splits.len(),
             open: VecDeque::new(),
             search: Search::new(follow),
+            sent_bytes: 0,
         }
     }
 
@@ -147,26 +163,24 @@ impl<'a> Follower<'a> {
     pub(super) fn run(mut self) -> Result<Result, Gone> {
         let mut is_behind = true;
         loop {
-            let round = self.scan().and_then(|()| self.read()).and_then(|caught_up| {
-                let waiting = if caught_up {
-                    0
-                } else {
-                    self.known.values().map(Followed::unread_bytes).sum()
-                };
-                self.thread.waiting.store(waiting, Relaxed);
-
-                if caught_up {
-                    Ok(self.thread.pause(self.follow.every, &mut is_behind)?)
-                } else {
-                    Ok(())
-                }
-            });
-            match round {
+            match self.round(&mut is_behind) {
                 Ok(()) => {}
                 Err(Stop::Gone) => return Err(Gone),
                 Err(Stop::Error(error)) => return Ok(Err(error)),
             }
         }
+    }
+
+    fn round(&mut self, is_behind: &mut bool) -> Result<(), Stop> {
+        self.scan()?;
+        let unread: u64 = self.known.values_mut().map(Followed::unread_bytes).sum();
+        self.thread.arrived.store(self.sent_bytes + unread, Relaxed);
+
+        if self.read()? {
+            self.thread.arrived.store(self.sent_bytes, Relaxed);
+            self.thread.pause(self.follow.every, is_behind)?;
+        }
+        Ok(())
     }
 
     /// Adds an unknown file.
@@ -213,6 +227,7 @@ impl<'a> Follower<'a> {
             return Ok(true);
         };
 
+        let mut length = known.stamp.map_or(u64::MAX, |stamp| stamp.length);
         let complete = known.is_final || !file.can_grow();
         loop {
             let position = file.read_position();
@@ -225,6 +240,10 @@ impl<'a> Follower<'a> {
                     return Ok(true);
                 }
                 Ok(Some(piece)) => {
+                    if let Event::Block(block) = &piece {
+                        self.sent_bytes += (block.end - block.start) as u64;
+                    }
+                    count_growth_while_waiting(self.thread, &known.split.path, &mut length);
                     self.thread.send(piece)?;
                     known.last_change = Instant::now();
                     // A log could be rotated twice before the next scan if that had to wait for a long file.

@@ -34,8 +34,9 @@ pub struct FileReader<F> {
     fetcher: Option<Fetcher>,
     bad: BadRecords,
     tap: RecordTap,
-    /// The mean length of the lines in the latest block, while followed files wait.
+    /// The mean length of the lines in the latest block of followed files, and the size of all such blocks.
     line_bytes: u64,
+    received_bytes: u64,
     progress: ReadPositions,
     extent: Extent,
     block: Option<Block>,
@@ -76,6 +77,7 @@ impl<F: Format> FileReader<F> {
             progress,
             extent,
             line_bytes: 0,
+            received_bytes: 0,
             block: None,
             mark: None,
             origin,
@@ -143,8 +145,9 @@ impl<F: Format> FileReader<F> {
                         .map_err(|why| unusable(&why, block.mark.form))?;
                 }
 
-                if self.extent.waiting_bytes().is_some() {
+                if self.options.is_followed {
                     let bytes = &block.bytes[block.start..block.end];
+                    self.received_bytes += bytes.len() as u64;
                     self.line_bytes =
                         (bytes.len() / memchr::memchr_iter(b'\n', bytes).count().max(1)) as u64;
                 }
@@ -157,6 +160,14 @@ impl<F: Format> FileReader<F> {
             }
         }
         Ok(None)
+    }
+
+    /// Estimates the records that wait in followed files; `None` if there are none.
+    fn followed_backlog(&self) -> Option<u64> {
+        let in_block = self.block.as_ref().map_or(0, |block| block.end - block.start);
+        let bytes =
+            (self.extent.arrived_bytes() + in_block as u64).checked_sub(self.received_bytes)?;
+        bytes.checked_div(self.line_bytes).filter(|records| *records > 0)
     }
 
     /// Begins a file, or continues a followed one.
@@ -411,9 +422,7 @@ impl<F: Format> SourceReader for FileReader<F> {
     }
 
     fn pending(&self) -> Option<u64> {
-        self.progress
-            .pending()
-            .or_else(|| self.extent.waiting_bytes()?.checked_div(self.line_bytes))
+        self.progress.pending().or_else(|| self.followed_backlog())
     }
 
     fn has_caught_up(&self) -> bool {

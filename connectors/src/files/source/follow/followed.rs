@@ -92,12 +92,17 @@ struct Cut {
 }
 
 impl Followed {
-    /// Returns the bytes after the read position. A compressed file counts whole until its end.
-    pub(super) fn unread_bytes(&self) -> u64 {
+    /// Estimates the bytes of the records after the read position. A compressed file counts as it is stored until it is open.
+    pub(super) fn unread_bytes(&mut self) -> u64 {
         let Some(stamp) = self.stamp.filter(|_| self.has_changed) else { return 0 };
-        let of_open_file = self.file.as_ref().map(OpenFile::read_position);
-        let position = of_open_file.as_ref().or(self.split.at.as_ref());
-        stamp.length.saturating_sub(position.map_or(0, |position| position.plain_offset()))
+        let Some(file) = &mut self.file else {
+            return stamp.length.saturating_sub(self.bytes_read());
+        };
+
+        let offset = file.read_position().offset;
+        let stored = if file.can_grow() { offset } else { file.position() };
+        let expansion = (offset as f64 / stored.max(1) as f64).max(1.0);
+        (stamp.length.saturating_sub(stored) as f64 * expansion) as u64
     }
 
     /// Creates a file that an earlier attempt knew, or that was `found` just now.
