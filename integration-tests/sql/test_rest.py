@@ -116,6 +116,7 @@ class Rest(unittest.TestCase):
         ]
         with (self.input / "1").open("a") as file:
             file.write(f'"a, b",1,{NOON}\n')
+            file.write(f"O'Neil,1,{NOON}\n")
         job = self.submit("INSERT INTO o " + " UNION ALL ".join(queries), "--show-records")
 
         for step, *table in [
@@ -127,6 +128,7 @@ class Rest(unittest.TestCase):
             self.await_table(job, step, [line.split(",") for line in table])
         self.await_table(job, "GROUP BY cents, shop", [["cents", "shop", "count(*)"], ["7", "north", "1"]], "7, 'north'")
         self.await_table(job, "GROUP BY shop, t", [["shop", "t", "count(*)"], ["a, b", NOON, "1"]], f"'a, b', {NOON}")
+        self.await_table(job, "GROUP BY shop, t", [["shop", "t", "count(*)"], ["O'Neil", NOON, "1"]], f"O'Neil, {NOON}")
 
     def test_a_job_that_rejects_all_rows_says_so_without_showing_them(self) -> None:
         cast = "INSERT INTO o SELECT '', CAST(shop AS BIGINT), 0 FROM orders WHERE cents > 0"

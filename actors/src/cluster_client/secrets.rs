@@ -15,7 +15,7 @@ const SECRET_NAMES: [&str; 14] = [
     "basic-auth",
     "jaas",
     "user-info",
-    "key.pem",
+    "key-pem",
 ];
 
 /// The text that users see instead of a secret.
@@ -23,7 +23,7 @@ pub const HIDDEN: &str = "******";
 
 /// Returns `true` if the value of an option or setting with this name is secret.
 pub fn is_secret(name: &str) -> bool {
-    let name = name.to_lowercase().replace('_', "-");
+    let name = name.to_lowercase().replace(['_', '.'], "-");
     SECRET_NAMES.iter().any(|part| name.contains(part))
 }
 
@@ -36,7 +36,9 @@ pub fn hide_in_script(text: &str) -> String {
         let is_name = |name: &str| is_secret(name) && !name.contains(char::is_whitespace);
         let follows_name =
             matches!(shown[..], [_, .., name, sign] if sign.trim() == "=" && is_name(name));
-        if !follows_name || piece.contains("${") {
+        let ends_with_variable =
+            piece.contains("${") && piece.trim_end_matches(['"', ';']).ends_with('}');
+        if !follows_name || ends_with_variable {
             shown.push(piece);
             continue;
         }
@@ -63,6 +65,9 @@ mod tests {
                 "-- It's 'a.key.pem' =\n'{secret}', 'token' = '${{T}}', 'a' = '', 's3.secret-key'='{secret}'"
             )
         };
-        assert_eq!(hide_in_script(&script("o''x")), script(HIDDEN));
+        for secret in ["o''x", "${U}:x", "x${y"] {
+            assert_eq!(hide_in_script(&script(secret)), script(HIDDEN));
+        }
+        assert!(is_secret("properties.basic.auth.user.info"));
     }
 }

@@ -72,6 +72,13 @@ impl Process {
         }
 
         let folder = Some(Path::new(&order.folder)).filter(|folder| folder.is_dir());
+        if folder.is_none() && !order.folder.is_empty() {
+            tracing::warn!(
+                job = order.job,
+                "the folder {:?} is missing here, so relative paths start at the run's log",
+                order.folder
+            );
+        }
         let mut command = Command::new(program);
         if std::env::var_os(LOG_VARIABLE).is_none() {
             command.env(LOG_VARIABLE, LOG_LEVEL);

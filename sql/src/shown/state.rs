@@ -162,8 +162,13 @@ impl StateView for StateTable {
             ))
         };
         let mut is_quoted = false;
-        let separates = |character| {
-            is_quoted ^= character == '\'';
+        let mut previous = ',';
+        let separates = |character: char| {
+            // An apostrophe within a bare value opens nothing.
+            is_quoted ^= character == '\'' && (is_quoted || ",'".contains(previous));
+            if !character.is_whitespace() {
+                previous = character;
+            }
             character == ',' && !is_quoted
         };
         let parts: Vec<_> = typed.splitn(self.keys.len(), separates).collect();

@@ -22,7 +22,7 @@ impl Planner<'_> {
             Step::Top(step) => self.top_clause(&step.selection),
             Step::Join(step) => self.join_clause(step),
         };
-        in_larger_units(&clause)
+        with_plain_windows(&clause)
     }
 
     /// Returns the name of the filters and expressions after a step; `None` if they only choose columns.
@@ -40,12 +40,13 @@ impl Planner<'_> {
             !matches!(self.before_rounding(output), Expr::Column(_) | Expr::Literal(..))
         };
         let computed: Vec<_> = outputs.iter().filter(is_computed).cloned().collect();
-        match (&computed[..], filters) {
-            ([], []) => None,
-            ([], _) => Some(condition),
-            (_, []) => Some(format!("SELECT {}", self.names_of(&computed))),
-            _ => Some(format!("SELECT .. {condition}")),
-        }
+        let clause = match (&computed[..], filters) {
+            ([], []) => return None,
+            ([], _) => condition,
+            (_, []) => format!("SELECT {}", self.names_of(&computed)),
+            _ => format!("SELECT .. {condition}"),
+        };
+        Some(with_plain_windows(&clause))
     }
 
     fn top_clause(&self, selection: &Selection) -> String {
@@ -84,17 +85,37 @@ impl Planner<'_> {
     }
 }
 
-/// Turns `TUMBLE(3600000 ms)` into `TUMBLE(1 h)`. The names of columns have the first form, and checkpoints contain those.
-fn in_larger_units(clause: &str) -> String {
-    static INTERVAL: LazyLock<Regex> =
-        LazyLock::new(|| Regex::new("([1-9][0-9]*) ms([,)])").expect("it is valid"));
+/// Gives windows the form that people write. The names of columns have another one, and checkpoints contain those.
+fn with_plain_windows(clause: &str) -> String {
+    static WINDOW: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r"(TUMBLE|HOP|CUMULATE|SESSION)\(([-0-9 ms,]+) ms\)").expect("it is valid")
+    });
 
-    let shortened = |found: &Captures<'_>| {
-        let millis: i64 = found[1].parse().ok()?;
-        let (unit, size) = UNITS.into_iter().find(|(_, size)| millis % size == 0)?;
-        Some(format!("{} {unit}{}", millis / size, &found[2]))
+    let plain = |found: &Captures<'_>| {
+        let millis: Vec<i64> = found[2].split(" ms, ").flat_map(str::parse).collect();
+        let (kind, millis) = match (&found[1], &millis[..]) {
+            ("HOP", [step, size, _]) if step == size => ("TUMBLE", &millis[1..]),
+            (kind, [rest @ .., 0]) | (kind, rest) => (kind, rest),
+        };
+        let intervals: Vec<_> = millis.iter().copied().map(interval).collect();
+        format!("{kind}({})", intervals.join(", "))
     };
-    INTERVAL
-        .replace_all(clause, |found: &Captures<'_>| shortened(found).unwrap_or(found[0].to_owned()))
-        .into_owned()
+    WINDOW.replace_all(clause, plain).into_owned()
+}
+
+fn interval(millis: i64) -> String {
+    let (unit, size) = UNITS.into_iter().find(|(_, size)| millis % size == 0).unwrap_or(("ms", 1));
+    format!("{} {unit}", millis / size)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn windows_have_the_intervals_that_were_written() {
+        let stored = "HOP(86400000 ms, 86400000 ms, -28800000 ms), HOP(30000 ms, 5400000 ms, 0 ms), SESSION(1500 ms)";
+        assert_eq!(
+            super::with_plain_windows(stored),
+            "TUMBLE(1 d, -8 h), HOP(30 s, 90 min), SESSION(1500 ms)"
+        );
+    }
 }

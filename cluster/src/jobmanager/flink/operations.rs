@@ -59,7 +59,7 @@ struct Mode {
 
 async fn cancel(id: Path<String>, Options(mode): Options<Mode>, orders: Data<Orders>) -> Answer {
     match mode.mode.as_deref() {
-        None | Some("cancel") => {}
+        None | Some("cancel" | "CANCEL") => {}
         Some(other) => {
             let text = format!("The mode '{other}' is not supported; use 'cancel'.");
             return Err(FlinkError::bad(text));

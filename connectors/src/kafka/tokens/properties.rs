@@ -169,7 +169,7 @@ mod tests {
             (&[IAM], "their region"),
             (&[IAM, ("sasl.jaas.config", "IAMLoginModule required awsRoleArn=x;")], "AWS_PROFILE"),
         ] {
-            let error = login(properties).err().expect(words).to_string();
+            let error = login(properties).expect_err(words).to_string();
             assert!(error.contains(words), "{error}");
         }
     }
