@@ -255,9 +255,11 @@ class Changes(WithTables):
         row = {"k": 1, "m": "a"}
         self.send("s", (1, {"op": "c", "after": row, "source": {}}), (1, {"op": "d", "before": row, "source": {}}))
 
-        followed = postgres("postgres-cdc", self.database("k bigint PRIMARY KEY, m text UNIQUE"))
+        source = self.database("k bigint PRIMARY KEY, m int UNIQUE")
+        sql(f"INSERT INTO {source} VALUES (1, 1)")
+        followed = postgres("postgres-cdc", source)
 
-        for declared in (table, f"CREATE TABLE s (k BIGINT, m STRING PRIMARY KEY) {followed}"):
+        for declared in (table, f"CREATE TABLE s (k BIGINT, m INT PRIMARY KEY) {followed}"):
             ended = attempt(declared + "SELECT * FROM s", f"--checkpoint-dir={folder()}")
             self.assertEqual(ended.returncode, 1)
             self.assertRegex(ended.stderr, r"\(k\).*\(m\)|\(m\).*\(k\)")

@@ -162,7 +162,7 @@ class Connectors(unittest.TestCase):
         keys = {"AWS_ACCESS_KEY_ID": "dummy", "AWS_SECRET_ACCESS_KEY": "dummy", "AWS_ENDPOINT": "http://127.0.0.1:1"}
 
         with patch.dict(os.environ, keys):
-            ended = attempt(table + "INSERT INTO t VALUES (1)", "--workers=1", "--restart=none")
+            ended = attempt(table + "INSERT INTO t VALUES (1)", "--workers=1")
         self.assertIn("OAUTHBEARER mechanism handshake failed", ended.stderr)
 
     def test_a_cluster_takes_no_literal_password(self) -> None:

@@ -4,9 +4,11 @@ use crate::topics::{broker, committed_values};
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
 use integration_tests::kafka::{Topic, control};
 use integration_tests::until;
+use integration_tests::victims::recovering;
 use serde_json::json;
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
 use std::thread;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -82,7 +84,7 @@ fn start_copy(
     issuer: &str,
     input: &Topic,
     output: &Topic,
-    folder: &std::path::Path,
+    folder: &Path,
 ) -> Result<tidegate::RunningJob> {
     let mut source = KafkaSource::string().topic(&input.name);
     let mut sink = KafkaSink::string().topic(&output.name).exactly_once(&output.name);
@@ -101,8 +103,7 @@ fn start_copy(
         sink = sink.property(name, value);
     }
 
-    let mut env =
-        StreamEnv::with_parallelism(1).with_checkpoints(folder, Duration::from_millis(200));
+    let mut env = recovering(1, folder);
     env.run_settings_mut().checkpointing.as_mut().expect("it is set").restart =
         RestartStrategy::None;
     env.source("numbers", source.build()?)
