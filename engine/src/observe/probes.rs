@@ -66,7 +66,7 @@ pub(crate) struct Probe {
 #[repr(align(64))]
 pub(super) struct Accepted {
     pub total: AtomicU64,
-    /// Those that the findings have got.
+    /// The part that the findings have got.
     collected: AtomicU64,
 }
 

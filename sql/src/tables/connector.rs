@@ -49,7 +49,7 @@ pub struct Declaration<'a> {
     /// It has its columns and its key, but no connector yet.
     pub table: &'a Table,
     pub partitions: &'a [String],
-    /// Those with a default are always there.
+    /// An option with a default is always there.
     pub options: &'a Options,
     pub warnings: &'a mut Vec<String>,
 }

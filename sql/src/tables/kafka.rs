@@ -30,7 +30,7 @@ declare_options! { OPTIONS:
     PROPERTIES = "properties.*": Text;
     /// The format of values.
     FORMAT = "format": Text;
-    /// The same; the options of the format then begin with `value.`.
+    /// Replaces `format`; the options of the format then begin with `value.`.
     VALUE_FORMAT = "value.format": Text;
     /// The format of keys.
     KEY_FORMAT = "key.format": Text;
