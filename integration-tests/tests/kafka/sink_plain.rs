@@ -208,7 +208,7 @@ fn settings_that_do_not_fit_are_refused_when_the_sink_is_built() {
         (sink().exactly_once("t").transaction_timeout(Duration::from_millis(10)), "between 1 s"),
         (sink().exactly_once("t").max_epoch_memory(1000), "16 KiB"),
         (sink().max_unacknowledged(0), "lets nothing be sent"),
-        (sink().outage_timeout(Duration::ZERO), "broker_timeout"),
+        (sink().outage_timeout(Duration::ZERO), "outage_timeout"),
         (sink().property("linger.ms", "soon"), "linger.ms"),
         (sink().property("statistics.interval.ms", "0"), "whether brokers answer"),
         (
