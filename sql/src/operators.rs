@@ -10,6 +10,7 @@ pub mod held_deletions;
 pub mod initial_content;
 pub mod join;
 pub mod latest;
+pub mod lifetimes;
 pub mod lookup;
 pub mod pairing;
 pub mod rejects;

@@ -3,6 +3,7 @@
 //! A pair is emitted when its second row comes. An outer row without a partner is emitted when its time is over. If that never
 //! happens, it is emitted at once, and replaced by its first pair.
 
+use super::lifetimes::{Lifetimes, Rule};
 use super::pairing::{Pairing, Side};
 use super::slots::Slots;
 use super::stateful::{Context, Logic, Timed};
@@ -22,6 +23,7 @@ pub struct Join {
     /// `true` for a side whose rows ignore the time to live.
     pub never_expires: [bool; 2],
     pub expiry: Expiry,
+    pub lifetimes: Lifetimes,
 }
 
 /// The way in which rows end under a time to live.
@@ -33,7 +35,7 @@ pub enum Expiry {
     /// later steps may have forgotten them.
     Exact,
     /// Besides that, outer rows change, and no pair may stay beside the next version of its row. A row that has expired is kept
-    /// until its partners have too, so that they can take their pairs back.
+    /// until its partners have too, so that they can take their pairs back. Partners that never expire leave those as they are.
     WithPartners,
 }
 
@@ -75,15 +77,17 @@ impl Join {
         match self.bounds {
             Some(bounds) => Some(bounds.last_partner(side, time)),
             None if self.never_expires[side] => None,
-            None if self.expiry == Expiry::WithPartners => context.due(context.due(time)?),
-            None => context.due(time),
+            None => match self.expiry {
+                Expiry::Swept => context.due(time),
+                Expiry::Exact => self.lifetimes.end(side, time),
+                Expiry::WithPartners => self.lifetimes.end(side, self.lifetimes.end(side, time)?),
+            },
         }
     }
 
-    /// Returns the number of rows at the start of a side whose time to live is over.
+    /// Returns the number of rows at the start of a side that have [ended](Lifetimes::end).
     fn count_expired(&self, sides: &Sides, side: Side, context: &Context) -> usize {
-        let is_over = |row: &Stored| context.due(row.time).is_some_and(|due| due <= context.time);
-        if self.never_expires[side] { 0 } else { sides[side].partition_point(is_over) }
+        sides[side].partition_point(|row| self.lifetimes.has_ended(side, row.time, context.time))
     }
 
     /// Returns the place of a row. Of equal rows that expire, it is the oldest living one: the others may stand for any of them,
@@ -108,6 +112,10 @@ impl Join {
                 ..others.partition_point(|other| other.time <= latest);
         }
 
+        let have_met = |other: &Stored| {
+            !self.lifetimes.has_ended(side, own.time, other.time)
+                && !self.lifetimes.has_ended(side.other(), other.time, own.time)
+        };
         let pair = |other: &Stored| {
             self.pairing.pair(
                 side,
@@ -115,7 +123,10 @@ impl Join {
                 self.slots[side.other()].load(&other.row),
             )
         };
-        range.map(|index| (index, pair(&others[index]))).collect()
+        range
+            .filter(|index| have_met(&others[*index]))
+            .map(|index| (index, pair(&others[index])))
+            .collect()
     }
 
     fn alone(&self, side: Side, stored: &Stored) -> Option<Row> {
@@ -139,10 +150,6 @@ impl Join {
             row: self.slots[side].store(self.pairing.values(side, row)),
         };
         let mut pairs = self.candidates(side, &own, &sides[side.other()]);
-        if self.expiry != Expiry::Swept {
-            let expired = self.count_expired(sides, side.other(), context);
-            pairs.retain(|(index, _)| *index >= expired);
-        }
         self.pairing.check(&mut pairs, &context.rejects)?;
         own.partners = pairs.len() as u64;
 
@@ -181,22 +188,6 @@ impl Join {
         // A pair on which the condition fails has been reported when it was new.
         let mut pairs = self.candidates(side, &own, &sides[side.other()]);
         self.pairing.condition.run(&mut pairs);
-        match self.expiry {
-            Expiry::Swept => {}
-            Expiry::WithPartners if !self.never_expires[side] => {
-                // Any further rows were too far away for a pair, by the time to live that applied then.
-                if pairs.len() as u64 > own.partners {
-                    pairs.sort_by_key(|(index, _)| {
-                        sides[side.other()][*index].time.0.abs_diff(own.time.0)
-                    });
-                    pairs.truncate(own.partners as usize);
-                }
-            }
-            Expiry::Exact | Expiry::WithPartners => {
-                let expired = self.count_expired(sides, side.other(), context);
-                pairs.retain(|(index, _)| *index >= expired);
-            }
-        }
 
         for (index, pair) in pairs {
             let partner = &mut sides[side.other()][index];
@@ -257,6 +248,12 @@ impl Logic for Join {
         }
 
         let sides = entry.content.get_or_insert_default();
+        if !self.lifetimes.keeps_partners() {
+            // Their pairs must stay as they are, however late the sweep is.
+            let expired = self.count_expired(sides, side.other(), context);
+            sides[side.other()].drain(..expired);
+        }
+
         if let Some(old) = &change.before {
             self.remove(sides, side, old, context);
         }
@@ -288,7 +285,15 @@ impl Logic for Join {
         Ok(())
     }
 
+    fn note_time(&mut self, now: Timestamp, time_to_live: Option<i64>) {
+        let millis = time_to_live.filter(|_| self.expiry != Expiry::Swept);
+        let millis = self.never_expires.map(|lasts| millis.filter(|_| !lasts));
+        let keeps_partners = self.expiry == Expiry::WithPartners && !millis.contains(&None);
+        self.lifetimes.advance(now, Rule { millis, keeps_partners });
+    }
+
     fn state(&mut self, state: &mut StateVisitor<'_>) -> Result {
+        self.lifetimes.state(state)?;
         self.slots[Side::Left].state("left columns", state)?;
         self.slots[Side::Right].state("right columns", state)
     }

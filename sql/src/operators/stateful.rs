@@ -70,6 +70,9 @@ pub trait Logic: Clone + Send + 'static {
     /// Handles an entry that is due, and removes it or sets a later time.
     fn fire(&self, key: &Value, entry: &mut Timed<Self::Content>, context: &mut Context) -> Result;
 
+    /// Hears the time of the clock before each row, sweep and checkpoint, if the step emits at once.
+    fn note_time(&mut self, _now: Timestamp, _time_to_live: Option<i64>) {}
+
     /// Returns the result for an input without rows.
     fn result_of_nothing(&self) -> Option<Row> {
         None
@@ -200,7 +203,11 @@ impl<L: Logic> Stateful<L> {
         let context = &mut self.context;
         context.stamp = at;
         context.time = match context.timing {
-            Timing::AtOnce { .. } => *self.now.get_or_insert_with(|| self.clock.now()),
+            Timing::AtOnce { time_to_live } => {
+                let now = *self.now.get_or_insert_with(|| self.clock.now());
+                self.logic.note_time(now, time_to_live);
+                now
+            }
             Timing::PerWindow | Timing::InEventTime { .. } => at,
             Timing::AtEnd => Timestamp::MAX,
         };
@@ -256,6 +263,12 @@ impl<L: Logic> Stateful<L> {
         }
         self.context.awaits_table = false;
         Ok(Progress::Forward)
+    }
+
+    fn note_time(&mut self, now: Timestamp) {
+        if let Timing::AtOnce { time_to_live } = self.context.timing {
+            self.logic.note_time(now, time_to_live);
+        }
     }
 
     fn is_behind(&self) -> bool {
@@ -369,6 +382,7 @@ impl<L: Logic> Operator<Keyed<Value, L::Input>> for Stateful<L> {
             return self.catch_up(out);
         }
 
+        self.note_time(now);
         let is_done = self.fire_until(now, out)? == Progress::Forward;
         self.next_sweep = now + if is_done { SWEEP_INTERVAL } else { Duration::from_millis(1) };
         Ok(())
@@ -376,6 +390,10 @@ impl<L: Logic> Operator<Keyed<Value, L::Input>> for Stateful<L> {
 
     fn state(&mut self, state: &mut StateVisitor<'_>) -> Result {
         self.owes_result &= state.restored_watermark() != Some(Timestamp::MAX);
+        if !state.loads() {
+            self.note_time(self.clock.now());
+        }
+
         self.logic.state(state)?;
         self.entries.state("entries", state)
     }

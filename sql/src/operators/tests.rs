@@ -86,9 +86,14 @@ impl<L: Logic> Step<L> {
 
     /// Continues in a new operator, from a checkpoint.
     fn restart(&mut self) {
+        self.restart_at(0);
+    }
+
+    fn restart_at(&mut self, now: i64) {
         let snapshot = self.harness.save().unwrap();
         self.result();
-        self.harness = Self::start(Attempt::new().restored(vec![(0, snapshot)]), &self.operator);
+        self.harness =
+            Self::start(Attempt::new().at(now).restored(vec![(0, snapshot)]), &self.operator);
     }
 
     /// Returns the rows so far, in their natural order. Fails if a change takes back a row that isn't there.

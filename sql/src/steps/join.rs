@@ -9,6 +9,7 @@ use super::{Lasting, Planner, Relation, Step, Traits};
 use crate::functions::markers::AS_OF;
 use crate::operators::as_of::AsOf;
 use crate::operators::join::{Bounds, Expiry, Join};
+use crate::operators::lifetimes::Lifetimes;
 use crate::operators::pairing::{Pairing, Side};
 use crate::operators::slots::Slots;
 use crate::operators::stateful::{Stateful, Timing};
@@ -350,7 +351,8 @@ impl Planner<'_> {
                 } else {
                     Expiry::Swept
                 };
-                let join = Join { pairing, slots, bounds, never_expires, expiry };
+                let lifetimes = Lifetimes::default();
+                let join = Join { pairing, slots, bounds, never_expires, expiry, lifetimes };
                 Node::Join(flows, Stateful::new(join, step.timing, parameters))
             }
             _ => {

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::operators::join::{Bounds, Expiry, Join};
+use crate::operators::lifetimes::Lifetimes;
 use crate::operators::pairing::{Pairing, Side};
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +15,7 @@ fn join(is_outer: [bool; 2], bounds: Option<Bounds>) -> Join {
         slots: [slots(1), slots(1)],
         bounds,
         never_expires: [false; 2],
+        lifetimes: Lifetimes::default(),
         expiry: if bounds.is_some() { Expiry::Swept } else { Expiry::WithPartners },
     }
 }
@@ -174,5 +176,90 @@ fn the_pairs_of_an_expired_row_no_longer_change_before_its_sweep() {
         push(&mut step, 0, Side::Right, RowChange::new(Some(of(7)), Some(of(8))));
 
         assert_eq!(step.result(), sorted([vec![Some(100), Some(7)]]));
+    }
+}
+
+/// Continues from a checkpoint with another time to live, `now` milliseconds after the first start.
+fn resume(step: &mut Step<Join>, now: i64, time_to_live: Option<i64>) {
+    step.operator.context.timing = Timing::AtOnce { time_to_live };
+    step.restart_at(now);
+}
+
+#[test]
+fn a_longer_time_to_live_revives_no_row_that_has_missed_a_change() {
+    let of = |value| row(&[Some(1), Some(value)]);
+    for expiry in [Expiry::Exact, Expiry::WithPartners] {
+        let join = Join { expiry, never_expires: [false, true], ..join([true, false], None) };
+        let mut step = Step::new(join, Timing::AtOnce { time_to_live: Some(100) });
+        push(&mut step, 0, Side::Right, RowChange::insert(of(7)));
+        push(&mut step, 0, Side::Left, RowChange::insert(of(100)));
+        for millis in [1, 100] {
+            step.harness.advance(Duration::from_millis(millis)).unwrap();
+        }
+        push(&mut step, 0, Side::Right, RowChange::new(Some(of(7)), Some(of(8))));
+
+        resume(&mut step, 102, Some(10_000));
+        push(&mut step, 0, Side::Right, RowChange::new(Some(of(8)), Some(of(9))));
+
+        assert_eq!(step.result(), sorted([vec![Some(100), Some(7)]]));
+    }
+}
+
+#[test]
+fn a_row_takes_back_the_pairs_that_it_got_under_each_time_to_live() {
+    let of = |value| row(&[Some(1), Some(value)]);
+    for (longer, expiry) in [(Some(100_000), Expiry::WithPartners), (None, Expiry::Swept)] {
+        let mut step =
+            Step::new(join([true, false], None), Timing::AtOnce { time_to_live: Some(10_000) });
+        push(&mut step, 0, Side::Right, RowChange::insert(of(7)));
+        step.harness.advance(Duration::from_secs(12)).unwrap();
+        push(&mut step, 0, Side::Left, RowChange::insert(of(100)));
+
+        // The partner is further away than the row that had expired.
+        step.operator.logic.expiry = expiry;
+        resume(&mut step, 27_000, longer);
+        push(&mut step, 0, Side::Right, RowChange::insert(of(8)));
+        assert_eq!(step.result(), sorted([vec![Some(100), Some(8)]]));
+
+        resume(&mut step, 28_000, longer);
+        push(&mut step, 0, Side::Left, RowChange::delete(of(100)));
+        assert_eq!(step.result(), sorted([]));
+    }
+}
+
+#[test]
+fn a_shorter_time_to_live_keeps_the_partners_of_living_rows() {
+    let of = |value| row(&[Some(1), Some(value)]);
+    for time_to_live in [Some(100_000), None] {
+        let mut step = Step::new(join([true, false], None), Timing::AtOnce { time_to_live });
+        push(&mut step, 0, Side::Right, RowChange::insert(of(7)));
+        step.harness.advance(Duration::from_secs(10)).unwrap();
+        push(&mut step, 0, Side::Left, RowChange::insert(of(100)));
+
+        resume(&mut step, 11_000, Some(5000));
+        push(&mut step, 0, Side::Right, RowChange::insert(of(8)));
+        step.harness.advance(Duration::from_secs(1)).unwrap();
+        push(&mut step, 0, Side::Left, RowChange::delete(of(100)));
+
+        assert_eq!(step.result(), sorted([]));
+    }
+}
+
+#[test]
+fn a_row_that_has_expired_in_an_idle_run_stays_so() {
+    let of = |value| row(&[Some(1), Some(value)]);
+    for time_to_live in [Some(100_000), None] {
+        let join =
+            Join { expiry: Expiry::Exact, never_expires: [false, true], ..join([false; 2], None) };
+        let mut step = Step::new(join, Timing::AtOnce { time_to_live });
+        push(&mut step, 0, Side::Right, RowChange::insert(of(7)));
+        push(&mut step, 0, Side::Left, RowChange::insert(of(100)));
+
+        resume(&mut step, 3000, Some(2000));
+        resume(&mut step, 4000, time_to_live);
+        push(&mut step, 0, Side::Right, RowChange::new(Some(of(7)), Some(of(8))));
+        push(&mut step, 0, Side::Left, RowChange::insert(of(101)));
+
+        assert_eq!(step.result(), sorted([vec![Some(100), Some(7)], vec![Some(101), Some(8)]]));
     }
 }
