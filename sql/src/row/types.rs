@@ -16,6 +16,19 @@ pub const ITEM: &str = "element";
 /// The digits of the fractions of times, each with the names of its column and of the fields around it.
 pub type TimeDigits = Vec<(Vec<String>, u64)>;
 
+/// Returns a column whose timestamps are in a zone, and have milliseconds instead of seconds, which Parquet doesn't have.
+pub fn for_parquet(column: &Field, zone: Option<&str>) -> Field {
+    let data_type = match column.data_type() {
+        Timestamp(unit, own) => {
+            Timestamp(TimeUnit::Millisecond.max(*unit), zone.map(Into::into).or(own.clone()))
+        }
+        List(item) => List(for_parquet(item, zone).into()),
+        Struct(fields) => Struct(fields.iter().map(|field| for_parquet(field, zone)).collect()),
+        other => other.clone(),
+    };
+    column.clone().with_data_type(data_type)
+}
+
 pub fn column(name: &str, data_type: DataType) -> Field {
     Field::new(name, data_type, true)
 }

@@ -10,7 +10,7 @@ use crate::options::Setting;
 use crate::problem::{PlanResult, refuse};
 use crate::row::layout::{Notation, Rules, TableRow, Typing};
 use crate::row::types;
-use arrow::datatypes::{DataType, Field, FieldRef, TimeUnit};
+use arrow::datatypes::DataType;
 use std::path::{Path, PathBuf};
 use tidegate::prelude::*;
 use tidegate::stream::SinkHandle;
@@ -243,7 +243,8 @@ impl TableConnector for Files {
                 records.sink("sink", self.adding(FileSink::avro(path, &schema).skip_type_check()))
             }
             Kind::Parquet => {
-                let columns = table.columns.iter().map(for_parquet).collect();
+                let columns =
+                    table.columns.iter().map(|column| types::for_parquet(column, None)).collect();
                 records.sink("sink", rolling!(self, FileSink::parquet(path).with_columns(columns)))
             }
             Kind::Raw => {
@@ -256,17 +257,6 @@ impl TableConnector for Files {
             _ => records.sink("sink", self.adding(FileSink::json_lines(path))),
         })
     }
-}
-
-/// Returns a column with milliseconds instead of seconds, which Parquet doesn't have.
-fn for_parquet(column: &FieldRef) -> Field {
-    let data_type = match column.data_type() {
-        DataType::Timestamp(TimeUnit::Second, _) => types::TIMESTAMP,
-        DataType::List(item) => DataType::List(for_parquet(item).into()),
-        DataType::Struct(fields) => DataType::Struct(fields.iter().map(for_parquet).collect()),
-        other => other.clone(),
-    };
-    Field::clone(column).with_data_type(data_type)
 }
 
 fn check_one_text(table: &Table) -> PlanResult {

@@ -5,10 +5,13 @@ use super::declared::declare_options;
 use super::{Accepts, Table, sink};
 use crate::problem::{PlanResult, refuse};
 use crate::row::layout::{Notation, Rules};
-use arrow::datatypes::{DataType, Field, FieldRef, TimeUnit};
+use crate::row::types;
 use tidegate::connectors::Tls;
 use tidegate::prelude::*;
 use tidegate::stream::SinkHandle;
+
+/// Timestamps in this zone fit those of Iceberg with and without a zone.
+const UTC: &str = "+00:00";
 
 declare_options! { OPTIONS:
     /// The URL of the catalog, which ends before `/v1`.
@@ -70,7 +73,9 @@ fn open(declared: Declaration<'_>) -> PlanResult<Box<dyn TableConnector>> {
     let name = options.text(TABLE).unwrap_or(table.name.clone());
     let name = format!("{}.{name}", options.required(DATABASE)?.value);
     let mut sink = IcebergSink::rest(&options.required(URI)?.value, name)
-        .with_columns(table.columns.iter().map(for_iceberg).collect())
+        .with_columns(
+            table.columns.iter().map(|column| types::for_parquet(column, Some(UTC))).collect(),
+        )
         .partition_by(partitions)
         .upsert_on(table.key_names());
 
@@ -115,17 +120,4 @@ impl TableConnector for IcebergSink {
             sink::changes(rows, layout).sink("sink", sink.changes())
         })
     }
-}
-
-/// Returns a column whose timestamps are in UTC, so that they fit Iceberg's with and without a time zone.
-fn for_iceberg(column: &FieldRef) -> Field {
-    let data_type = match column.data_type() {
-        DataType::Timestamp(unit, _) => {
-            DataType::Timestamp(TimeUnit::Millisecond.max(*unit), Some("+00:00".into()))
-        }
-        DataType::List(item) => DataType::List(for_iceberg(item).into()),
-        DataType::Struct(fields) => DataType::Struct(fields.iter().map(for_iceberg).collect()),
-        other => other.clone(),
-    };
-    Field::clone(column).with_data_type(data_type)
 }
