@@ -5,6 +5,7 @@ import re
 import shutil
 import subprocess
 import unittest
+import urllib.request
 import uuid
 from pathlib import Path
 from typing import Any
@@ -36,6 +37,14 @@ class Rest(unittest.TestCase):
         status, answer = self.cluster.call("sql", request)
         self.assertEqual(status, 200, answer)
         return str(answer["job"])
+
+    def upgrade(self, job: str, request: dict[str, str]) -> None:
+        status, answer = self.cluster.call("sql", request)
+        self.assertEqual(status, 200, answer)
+
+        handover = f"jobs/{job}/handovers/{request['id']}"
+        wait_until(lambda: "running" not in self.cluster.get(handover))
+        self.assertIn("done", self.cluster.get(handover))
 
     def await_table(self, job: str, step: str, expected: list[list[str]], key: str = "north") -> None:
         """Waits until the state of a step has these columns and rows for a key."""
@@ -92,16 +101,41 @@ class Rest(unittest.TestCase):
 
         script = TABLES + "SET 'pipeline.name' = 'other';" + TOTALS.replace("sum(cents), 0", "max(cents), sum(cents)")
         request = {"action": "upgrade", "job": "o", "script": script, "id": uuid.uuid4().hex}
-        self.assertEqual([self.cluster.call("sql", request)[0] for _ in range(2)], [200, 200])
-        handover = f"jobs/{job}/handovers/{request['id']}"
-        wait_until(lambda: "running" not in self.cluster.get(handover))
-        self.assertIn("done", self.cluster.get(handover))
+        self.assertEqual(self.cluster.call("sql", request)[0], 200)
+        self.upgrade(job, request)
 
         self.await_table(job, "GROUP BY shop", [["shop", "max(cents)", "sum(cents)"], ["north", "NULL", "12"]])
         info = self.cluster.get(f"jobs/{job}/info")
         self.assertEqual((info["summary"]["name"], info["summary"]["slots"]), ("o", 2))
         self.assertNotIn("tulip", str(info))
         self.assertEqual(self.cluster.get(f"jobs/{job}/scripts"), [script.replace("tulip", "******") + "\n"])
+
+    def test_an_upgrade_changes_the_time_to_live_of_a_join(self) -> None:
+        counts = "(SELECT shop, count(*) AS n FROM orders GROUP BY shop)"
+        query = f"INSERT INTO o SELECT e.shop, sum(n), 0 FROM orders e JOIN {counts} c ON e.shop = c.shop GROUP BY e.shop"
+        setting = "SET 'table.exec.state.ttl' = '{} h';"
+        job = self.submit(setting.format(2) + query, "--show-records", f"--checkpoint-dir={folder()}")
+
+        for script in (setting.format(1) + query, query):
+            self.cluster.await_running(job)
+            self.upgrade(job, {"action": "upgrade", "job": job, "script": TABLES + script, "id": uuid.uuid4().hex})
+
+        (self.input / "2").write_text(f"north,9,{NOON}\n")
+        wait_until(lambda: "+U[north, 9, 0]" in self.cluster.run("", "logs", job))
+
+    def test_a_job_without_its_folder_gets_a_warning_and_flinks_client_cancels_it(self) -> None:
+        missing = folder() / "missing"
+        job = self.cluster.call("sql", self.request("submit", TOTALS, folder=str(missing)))[1]["job"]
+        self.cluster.await_running(job)
+        logs = Path(self.cluster.variables["XDG_STATE_HOME"]).rglob("*log")
+        text = "".join(log.read_text(errors="replace") for log in logs if log.is_file())
+        self.assertIn(f'the folder "{missing}" is missing here', text)
+
+        headers = {"Authorization": f"Bearer {self.cluster.tokens['submit']}"}
+        cancel = urllib.request.Request(f"{JOBMANAGERS[0]}/jobs/{job}?mode=CANCEL", headers=headers, method="PATCH")
+        with urllib.request.urlopen(cancel) as answer:
+            self.assertEqual(answer.status, 202)
+        wait_until(lambda: self.cluster.get(f"jobs/{job}/info")["summary"]["status"] == "CANCELED")
 
     def test_each_kind_of_state_is_a_table(self) -> None:
         windows = "SELECT shop, sum(cents), 0 FROM orders GROUP BY shop, {}(t, INTERVAL '1' HOUR)"

@@ -1,6 +1,8 @@
 """Each connector shows its records on the dashboard, and a followed folder its backlog."""
 
+import gzip
 import json
+import random
 import re
 import subprocess
 import urllib.request
@@ -70,3 +72,14 @@ class Samples(WithTables):
             file.write("1234567\n" * 500_000)
             file.flush()
             wait_until(lambda: has_backlog(1_500_000))
+
+    def test_the_backlog_of_a_followed_file_counts_the_rows_in_gzip(self) -> None:
+        dice = random.Random(1)
+        rows = "".join(f"{dice.randrange(10**6):031}\n" for _ in range(500_000))
+        logs = folder()
+        (logs / "1.csv.gz").write_bytes(gzip.compress(rows.encode(), 1))
+        script = f"CREATE TABLE a (v INT) {files(logs, 'csv', FOLLOWED)} SELECT * FROM a WHERE v < 0"
+
+        # As it is stored, the file has the size of 90,000 rows.
+        with self.running(script, "--metrics=0", "--parallelism=1", "--source-rate=5000") as job:
+            wait_until(lambda: any(300_000 < one.get("pending", 0) < 600_000 for one in self.ask(job, "/figures")["vertices"]))
