@@ -8,6 +8,7 @@ root is that of `tidegate`. So the same rules decide what is public: what no pat
 `tidegate-sql` becomes a module of that root.
 """
 
+import gc
 import json
 import pathlib
 import sys
@@ -37,6 +38,7 @@ class Joined:
     def add(self, name, description):
         """Adds a crate. Items with a path have the same id in all crates that mention them."""
         paths, external = description["paths"], description["external_crates"]
+        drop_blanket_impls(description["index"])
 
         def new_id(old):
             summary = paths.get(str(old))
@@ -84,6 +86,17 @@ class Joined:
         return new_id(description["root"])
 
 
+def drop_blanket_impls(index: dict) -> None:
+    """Removes what each type gets from the likes of `impl<T> Any for T`. That is most of a description, and no check reads it."""
+    blanket = {item["id"] for item in index.values() if item["inner"].get("impl", {}).get("blanket_impl")}
+    for number in blanket:
+        del index[str(number)]
+
+    for inner in (inner for item in index.values() for inner in item["inner"].values() if isinstance(inner, dict)):
+        for field in inner.keys() & {"impls", "implementations"}:
+            inner[field] = [number for number in inner[field] if number not in blanket]
+
+
 def resolve_aliases(index, paths):
     """Shows each alias of a struct as that struct. Programs that used a struct compile with such an alias in its place."""
     for item in index.values():
@@ -113,6 +126,9 @@ def resolve_result(value, alias, target):
 
 
 def main():
+    # Nothing here has cycles, and the search for them would take a third of the time.
+    gc.disable()
+
     folder, output = map(pathlib.Path, sys.argv[1:])
     joined = Joined()
     for name in CRATES:
