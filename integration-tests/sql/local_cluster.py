@@ -9,7 +9,7 @@ import urllib.request
 from pathlib import Path
 from typing import Any
 
-from engines import PROGRAMS, SQL, folder, wait_until
+from engines import HERE, PROGRAMS, SQL, folder, wait_until
 
 PORT = 18_191
 JOBMANAGERS = [f"http://127.0.0.1:{PORT + number}" for number in range(3)]
@@ -19,7 +19,7 @@ class Cluster:
     def __init__(self, test: unittest.TestCase, programs: Path = PROGRAMS, /, **variables: str) -> None:
         self.programs = programs
         self.variables = {**os.environ, "XDG_STATE_HOME": str(folder()), "TIDEGATE_JOBMANAGER": JOBMANAGERS[0]}
-        self.variables |= variables
+        self.variables |= {"SSL_CERT_FILE": str(HERE.parent / "authority.pem"), "SSL_CERT_DIR": "", **variables}
         self.tokens: dict[str, str] = {}
 
         test.addCleanup(self.run, "", "cluster", "stop")

@@ -3,7 +3,7 @@
 use crate::machines::{Machines, Process};
 use crate::network::{Network, address};
 use crate::ports::{self, LEASED_PORTS};
-use crate::processes::{Ended, command, has_ended, run_command};
+use crate::processes::{Ended, ONE_AUTHORITY, command, has_ended, run_command};
 use crate::{PATIENCE, until};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -230,6 +230,7 @@ impl Cluster {
         command
             .env("XDG_STATE_HOME", self.folder.path().join("state"))
             .env("TIDEGATE_JOBMANAGER", self.url(1))
+            .envs(ONE_AUTHORITY)
             .env_remove("TIDEGATE_TOKEN");
     }
 

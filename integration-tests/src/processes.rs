@@ -87,6 +87,12 @@ pub fn example(name: &str) -> PathBuf {
     built(&format!("examples/{name}"))
 }
 
+/// Replaces the system's certificates with a single one, which a client reads in no time.
+pub const ONE_AUTHORITY: [(&str, &str); 2] = [
+    ("SSL_CERT_FILE", concat!(env!("CARGO_MANIFEST_DIR"), "/authority.pem")),
+    ("SSL_CERT_DIR", ""),
+];
+
 /// Copies a program to `copy` with another build ID, so that it counts as another build.
 ///
 /// # Panics

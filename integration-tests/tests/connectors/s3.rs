@@ -3,7 +3,7 @@
 //! part of the tests.
 
 use integration_tests::ports;
-use integration_tests::processes::{Running, example, root, run_command};
+use integration_tests::processes::{ONE_AUTHORITY, Running, example, root, run_command};
 use integration_tests::s3_mock::{self, MockS3, Reaction};
 use integration_tests::servers;
 use integration_tests::tables::rows;
@@ -64,6 +64,7 @@ impl Server {
     fn command(&self, program: impl AsRef<Path>) -> Command {
         let mut command = Command::new(program.as_ref());
         command
+            .envs(ONE_AUTHORITY)
             .env("AWS_ENDPOINT", format!("http://127.0.0.1:{}", self.port))
             .env("AWS_METADATA_ENDPOINT", format!("http://127.0.0.1:{}", self.port))
             .env("AWS_ACCESS_KEY_ID", "test")

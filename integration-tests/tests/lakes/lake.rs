@@ -1,6 +1,6 @@
 //! The share of one test in the servers, and its jobs.
 
-use integration_tests::processes::{Ended, Running, example, root, run_command};
+use integration_tests::processes::{Ended, ONE_AUTHORITY, Running, example, root, run_command};
 use integration_tests::{servers, until};
 use serde_json::Value;
 use std::ffi::OsStr;
@@ -63,7 +63,7 @@ impl Lake {
         for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("AWS_")) {
             command.env_remove(name);
         }
-        command.envs(self.variables()).current_dir(self.folder.path());
+        command.envs(self.variables()).envs(ONE_AUTHORITY).current_dir(self.folder.path());
         command
     }
 
