@@ -3,7 +3,7 @@
 # Builds with all features go to a cache outside the checkout, so that a fresh clone need not compile RocksDB again.
 # `make demo` and `cargo` by hand share ./target instead. A CARGO_TARGET_DIR of your own wins everywhere.
 CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)
-ALL_FEATURES := install install-sql sql-programs test-sql chaos-sql sql-suites bench-sql manual pictures check test test-slow doc-examples sim valgrind chaos chaos-jobs chaos-kafka chaos-cluster chaos-life chaos-lakes chaos-changes demo-changes bench-changes demo-lake parquet-files bench-parquet backlog failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-real bench-flink bench-workers worker-memory growth growth-cluster handover-gap autoscale lint docs format clippy page tests house-rules deny advisories package semver upgrade-test dist dist-check dist-test
+ALL_FEATURES := install install-sql sql-programs test-sql chaos-sql sql-suites bench-sql manual pictures check test test-slow doc-examples sim valgrind chaos chaos-jobs chaos-kafka chaos-cluster chaos-life chaos-lakes chaos-changes demo-changes bench-changes demo-lake parquet-files bench-parquet backlog failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-real bench-flink bench-workers worker-memory growth growth-cluster handover-gap autoscale lint docs format clippy page test-long house-rules deny advisories package semver upgrade-test dist dist-check dist-test
 $(ALL_FEATURES): export CARGO_TARGET_DIR := $(or $(CARGO_TARGET_DIR),$(CACHE)/tidegate/target)
 
 # RocksDB is linked as its project has compiled it, where that can be had; otherwise cargo compiles it.
@@ -22,8 +22,12 @@ FAST := --release --workspace
 $(ALL_FEATURES): export RUSTC_WORKSPACE_WRAPPER := $(CURDIR)/.ci/rustc
 
 # In tests, every channel is held to the grammar of streams, and every batch is encoded as if it went to another process.
-check test test-slow tests s3 doc-examples chaos-jobs: export TIDEGATE_CHECK_GRAMMAR := 1
-check test test-slow tests s3 doc-examples chaos-jobs: export TIDEGATE_CHECK_WIRE := 1
+check test test-slow test-long s3 doc-examples chaos-jobs: export TIDEGATE_CHECK_GRAMMAR := 1
+check test test-slow test-long s3 doc-examples chaos-jobs: export TIDEGATE_CHECK_WIRE := 1
+
+# LONG=1 gives the slowest tests more records and seeds.
+test: export TIDEGATE_LONG = $(LONG)
+test-long: export TIDEGATE_LONG = 1
 
 LOOP := python3 -B .ci/loop --began $(shell date +%s)
 
@@ -82,6 +86,9 @@ test: $(if $(CHANGED)$(SUITE)$(TEST),setup,setup-test) ## Unit tests, whole jobs
 test-slow: setup ## The rest of CI: lints, docs, packages, the public API, regions, browser, registry, lakes, changes, SQL, Docker and Kubernetes, limits of time
 	@$(LOOP) test-slow
 
+test-long: setup ## All suites with more records and seeds, also those for which CI has no time, and the examples in the docs
+	@$(LOOP) test-long
+
 ##@ Parts of the checks
 
 lint: setup format clippy scripts house-rules deny ## Format, clippy, Python, house rules, licences
@@ -116,9 +123,6 @@ docs: setup ## Build the API documentation; a warning is an error
 # The package engine-docs runs those of the engine.
 doc-examples: setup ## Run the examples in the API documentation
 	cargo test $(ALL) --exclude tidegate-engine --doc --no-fail-fast -- --test-threads 4
-
-tests: setup ## Run all suites of tests, quick and slow, and the examples in the docs
-	@$(LOOP) tests
 
 # The second package asks for the features that the whole workspace would, so that nothing is compiled twice.
 SQL_UNITS := --profile ci --package tidegate-sql --package integration-tests --lib

@@ -1,4 +1,4 @@
-"""The steps of `make check`, `make test` and `make test-slow`. The Makefile starts this, and prepares its environment."""
+"""The steps of `make check`, `test`, `test-slow` and `test-long`. The Makefile prepares their environment."""
 
 import argparse
 import os
@@ -12,7 +12,7 @@ import cargo
 from changes import find_changes
 from machine import Machine
 from named import find_programs
-from parts import BY_NAME, PARTS, QUICK, SLOW, SUITES, Part, Stage, select, servers_of
+from parts import BY_NAME, LANES, PARTS, QUICK, SLOW, SUITES, Part, Stage, select, servers_of
 from report import Action, Report, Step, StepFailed, together
 from selection import Selection, Tests
 
@@ -62,19 +62,19 @@ def plan(machine: Machine, parts: Sequence[Part], left_out: Sequence[Tests] = ()
     def one_by_one(stage: Stage) -> dict[str, Action]:
         return {part.name: suites(machine, [part], left_out) for part in of(stage)}
 
-    def beside(name: str, first: Stage, second: Stage) -> dict[str, Action]:
-        foreground = {part.name: make(machine, part) for part in of(first)}
-        background = {part.name: make(machine, part, ["nice", "-n", "19"]) for part in of(second)}
-        return {name: together(foreground, background)} if foreground and background else foreground | background
+    def lane(stage: Stage) -> dict[str, Action]:
+        prefix = [] if stage == Stage.CHECKS else ["nice", "-n", "19"]
+        return {part.name: make(machine, part, prefix) for part in of(stage)}
 
+    lanes = [lane(stage) for stage in LANES if of(stage)]
     systems = of(Stage.SYSTEMS)
     return {
         "build": build(machine, parts),
         **one_by_one(Stage.QUICK),
-        **beside("checks", Stage.CHECKS, Stage.COMPILERS),
-        **beside("containers", Stage.PLATFORMS, Stage.EXAMPLES),
+        **({"checks": together(*lanes)} if lanes else {}),
         **({"systems": suites(machine, systems, left_out)} if systems else {}),
         **one_by_one(Stage.ALONE),
+        **one_by_one(Stage.LONG),
     }
 
 
@@ -135,7 +135,7 @@ def plan_command(command: str, machine: Machine, report: Report) -> dict[str, Ac
         return plan_check(machine)
     if command == "test-slow":
         return plan(machine, SLOW)
-    if command == "tests":
+    if command == "test-long":
         return plan(machine, [*SUITES, BY_NAME["doc-examples"]])
 
     if text := os.environ.get("TEST"):
@@ -151,7 +151,7 @@ def plan_command(command: str, machine: Machine, report: Report) -> dict[str, Ac
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("command", choices=["check", "test", "test-slow", "tests"])
+    parser.add_argument("command", choices=["check", "test", "test-slow", "test-long"])
     parser.add_argument("--began", type=float, required=True, help="the start of make, in seconds since the epoch")
     arguments = parser.parse_args()
 

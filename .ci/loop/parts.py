@@ -13,15 +13,18 @@ from selection import Selection, Tests, integration
 
 
 class Stage(Enum):
-    """The stages run in this order. Those of `make test-slow` keep both cores of CI busy, except for the last."""
+    """The stages run in this order, and those in LANES at the same time, so that both cores of CI stay busy."""
 
     QUICK = "the suites of `make test`, one after the other"
-    CHECKS = "parts that leave a core free"
+    CHECKS = "parts that often wait"
     COMPILERS = "parts that take what the checks leave of the processor"
-    PLATFORMS = "parts that mostly wait"
-    EXAMPLES = "parts that compile on one core meanwhile"
+    EXAMPLES = "parts that do so too, while cargo's lock is with the compilers"
     SYSTEMS = "suites that share one run of nextest"
     ALONE = "suites that nothing may disturb, one after the other"
+    LONG = "suites that only `make test-long` runs, one after the other"
+
+
+LANES = [Stage.CHECKS, Stage.COMPILERS, Stage.EXAMPLES]
 
 
 @dataclass(frozen=True)
@@ -64,9 +67,7 @@ TIMEOUTS = [
 TIMING = [
     *integration(
         "cluster",
-        "api_speed::",
         # The autoscaler leaves a job alone that doesn't get the processor.
-        "autoscaler::a_dry_run",
         "autoscaler::a_job_grows",
         "autoscaler::topics::",
         "backlog::",
@@ -74,7 +75,6 @@ TIMING = [
         "requests::malformed_requests",
         "requests::two_thousand_slow_clients",
         "requests::uploads_that_are_too_large",
-        "state_speed::",
     ),
     *integration("dashboard", "large::", "pictures::"),
     *integration(
@@ -93,6 +93,28 @@ TIMING = [
     *integration("savepoints", "large::a_load_that_advances"),
 ]
 
+# CI has no time for these. Each comment names the shorter form that it runs instead.
+LONG = [
+    *integration(
+        "cluster",
+        "handovers::a_job_with_state_in_rocksdb_is_rescaled",  # The same in memory, and operators::in_rocksdb.
+        "handovers::operators::in_memory",  # The same in RocksDB.
+        "life::random_steps",  # Fifteen fixed steps.
+        "links::terms_do_not_grow",  # The simulation of Raft, and single cuts.
+        "regions::copies::a_copy_resumes_when_its_relay",  # The death of its copier or its master.
+        "regions::copies::copies_keep_up",  # The copies of one job.
+        "regions::losses::jobs_that_cannot_move",  # The state machine, in regions/tests/moving.rs.
+    ),
+    *integration("programs", "flights::the_whole_year"),  # January.
+]
+
+LONG_TIMING = integration(
+    "cluster",
+    "api_speed::",  # The answers, without their times.
+    "autoscaler::a_dry_run",  # The simulation of the autoscaler.
+    "state_speed::",  # Jobs on several TaskManagers, without a rate to reach.
+)
+
 NEW_CRATES = [
     *integration("programs", "compile_errors::", "rocksdb_command::", "tutorial::"),
     Tests("tidegate::front_door", "new_project::a_new_crate_prints*"),
@@ -106,25 +128,19 @@ PARTS = [
     Part("jobs", Stage.QUICK, [*integration("*"), Tests("tidegate::front_door")], ["postgres", "s3"]),
     Part("kafka", Stage.QUICK, integration("kafka"), ["kafka"]),
     Part("clusters", Stage.QUICK, integration("cluster"), ["kafka", "postgres"]),
-    Part("format", Stage.CHECKS),
-    Part("scripts", Stage.CHECKS, paths=r"\.py$|^\.ci/scripts|^\.config/"),
-    Part("deny", Stage.CHECKS, paths=PACKAGING + "|deny"),
-    Part("page", Stage.CHECKS, paths=r"^actors/(dashboard|src/http)|^\.ci/page"),
-    Part("alerts", Stage.CHECKS, paths="alerts"),
     Part("test-sql", Stage.CHECKS, servers=["kafka", "postgres"], paths=r"(^|/)sql[/.]|^(engine|connectors)/|/openapi"),
+    Part("platforms", Stage.CHECKS, paths=r"orchestrator/|jobmanager/pool|kubernetes|/docker\.rs|^\.ci/platforms"),
+    Part("format", Stage.COMPILERS),
+    Part("scripts", Stage.COMPILERS, paths=r"\.py$|^\.ci/scripts|^\.config/"),
+    Part("deny", Stage.COMPILERS, paths=PACKAGING + "|deny"),
+    Part("page", Stage.COMPILERS, paths=r"^actors/(dashboard|src/http)|^\.ci/page"),
+    Part("alerts", Stage.COMPILERS, paths="alerts"),
     Part("clippy", Stage.COMPILERS),
     Part("package", Stage.COMPILERS, paths=PACKAGING + r"|^\.ci/package"),
     Part("docs", Stage.COMPILERS),
     Part("semver", Stage.COMPILERS, paths=r"^\.ci/semver"),
-    Part("platforms", Stage.PLATFORMS, paths=r"orchestrator/|jobmanager/pool|kubernetes|/docker\.rs|^\.ci/platforms"),
     Part("doc-examples", Stage.EXAMPLES),
     Part("dist-check", Stage.EXAMPLES, paths=PACKAGING),
-    Part(
-        "whole-year",
-        Stage.SYSTEMS,
-        integration("programs", "flights::the_whole_year"),
-        paths="^examples/flights/|/programs/flights",
-    ),
     Part(
         "regions",
         Stage.SYSTEMS,
@@ -175,12 +191,14 @@ PARTS = [
     ),
     Part("timeouts", Stage.ALONE, TIMEOUTS, ["kafka"], paths=PACE, threads=3),
     Part("timing", Stage.ALONE, TIMING, ["kafka", "postgres"], paths=PACE, threads=1),
+    Part("long", Stage.LONG, LONG, ["kafka", "postgres"]),
+    Part("long-timing", Stage.LONG, LONG_TIMING, threads=1),
 ]
 
 BY_NAME = {part.name: part for part in PARTS}
 SUITES = [part for part in PARTS if part.tests]
 QUICK = [part for part in PARTS if part.stage == Stage.QUICK]
-SLOW = [part for part in PARTS if part.stage != Stage.QUICK]
+SLOW = [part for part in PARTS if part.stage not in (Stage.QUICK, Stage.LONG)]
 
 
 def select(suites: Sequence[Part], left_out: Iterable[Tests] = ()) -> Selection:
@@ -194,8 +212,8 @@ def servers_of(program: str) -> list[str]:
     """Returns the servers that a test program may need."""
     servers: list[str] = []
 
-    # A test that runs alone needs no other servers than those beside it in its program.
-    for suite in reversed([suite for suite in SUITES if suite.stage != Stage.ALONE]):
+    # A test that runs alone or long needs no other servers than those beside it in its program.
+    for suite in reversed([suite for suite in SUITES if suite.stage not in (Stage.ALONE, Stage.LONG)]):
         names = [tests.name for tests in suite.tests if fnmatchcase(program, tests.program)]
         if names:
             servers += suite.servers

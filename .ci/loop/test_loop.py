@@ -66,6 +66,7 @@ class Selections(unittest.TestCase):
             ("a-new-crate", "regions::test", "unit"),
             ("integration-tests::a_new_program", "test", "jobs"),
             ("integration-tests::cluster", "regions::test", "regions"),
+            ("integration-tests::cluster", "regions::copies::copies_keep_up", "long"),
             ("integration-tests::dashboard", "large::test", "timing"),
         ]:
             self.assertEqual([suite.name for suite in SUITES if select([suite]).matches(program, name)], [expected])

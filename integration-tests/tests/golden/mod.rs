@@ -1,5 +1,5 @@
 //! Golden savepoints: files that an earlier tidegate wrote, kept in the repository. This one must still read them,
-//! and carry the job on to the output that was recorded with them, at every parallelism.
+//! and carry the job on to the output that was recorded with them, also at another parallelism.
 //!
 //! `tests/golden/README.md` says what they are and how one is made.
 
@@ -12,6 +12,7 @@ use super::job as savepoint_job;
 use super::job::{Run, has_read};
 use super::ledger::Ledger;
 use super::pace::Pace;
+use integration_tests::dice::short_or_long;
 use job::{CHANGES, EVENTS, RATE, READY, output, start};
 use std::ffi::OsString;
 use std::fs;
@@ -145,10 +146,10 @@ fn assert_same(got: &[String], want: &[String], what: &str) {
 }
 
 #[test]
-fn every_golden_savepoint_is_carried_on_to_the_recorded_output_at_every_parallelism() {
+fn every_golden_savepoint_is_carried_on_to_the_recorded_output_also_rescaled() {
     for golden in golden() {
         let expected = recorded(&golden);
-        for parallelism in [2, 1, 3, 4] {
+        for parallelism in short_or_long(vec![1, 3], vec![2, 1, 3, 4]) {
             let what = format!("{} at parallelism {parallelism}", golden.display());
             let got = carry_on(&golden, &saved(&golden), parallelism);
             assert_same(&got.expect(&what), &expected, &what);

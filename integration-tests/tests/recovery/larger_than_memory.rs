@@ -1,9 +1,10 @@
 //! Every kind of keyed state in whole jobs, each ten times larger than the memory for it, with
 //! checkpoints that share files and panics on the way: the same results as in memory.
 
+use integration_tests::dice::short_or_long;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::SeqCst};
+use std::sync::{Arc, LazyLock};
 use tidegate::actors::checkpoint_storage::LocalStorage;
 use tidegate::actors::checkpointing::Checkpointing;
 use tidegate::connectors::BlackHole;
@@ -26,8 +27,14 @@ const TABLE_MEMORY: u64 = 40_000;
 /// The least memory that an entry takes.
 const ENTRY_BYTES: u64 = 40;
 
+/// Returns a size or a time for this run. They all shrink alike, so the state stays ten times its memory.
+fn scaled(size: u64) -> u64 {
+    static DIVISOR: LazyLock<u64> = LazyLock::new(|| short_or_long(4, 1));
+    size / *DIVISOR
+}
+
 fn record(n: u64) -> Record {
-    (key_hash(&n) % KEYS, n)
+    (key_hash(&n) % scaled(KEYS), n)
 }
 
 fn ms(n: u64) -> Duration {
@@ -44,13 +51,13 @@ fn nowhere(records: DataStream<Record>) {
 
 fn tumbling(records: DataStream<Record>, other: DataStream<Record>) -> DataStream<String> {
     nowhere(other);
-    let windows = records.key_by(|r| r.0).window(Tumbling::event_time(ms(30_000)));
+    let windows = records.key_by(|r| r.0).window(Tumbling::event_time(ms(scaled(30_000))));
     windows.count().map(|w| format!("{w:?}")).boxed()
 }
 
 fn sliding(records: DataStream<Record>, other: DataStream<Record>) -> DataStream<String> {
     nowhere(other);
-    let spec = Sliding::event_time(ms(24_000), ms(8_000));
+    let spec = Sliding::event_time(ms(scaled(24_000)), ms(scaled(8_000)));
     let windows = records.key_by(|r| r.0).window(spec);
     let summed = windows.allowed_lateness(ms(5)).aggregate(sum(|r: &Record| r.1 as i64));
     summed.map(|w| format!("{w:?}")).boxed()
@@ -58,13 +65,13 @@ fn sliding(records: DataStream<Record>, other: DataStream<Record>) -> DataStream
 
 fn sessions(records: DataStream<Record>, other: DataStream<Record>) -> DataStream<String> {
     nowhere(other);
-    let windows = records.key_by(|r| r.0).window(Session::event_time(ms(9_000)));
+    let windows = records.key_by(|r| r.0).window(Session::event_time(ms(scaled(9_000))));
     windows.count().map(|w| format!("{w:?}")).boxed()
 }
 
 fn triggered(records: DataStream<Record>, other: DataStream<Record>) -> DataStream<String> {
     nowhere(other);
-    let windows = records.key_by(|r| r.0).window(Tumbling::event_time(ms(30_000)));
+    let windows = records.key_by(|r| r.0).window(Tumbling::event_time(ms(scaled(30_000))));
     // How much a window holds on the way depends on when the watermark came.
     let at_end = EventTimeTrigger::new();
     windows.trigger(at_end).count().map(|w| format!("{w:?}")).boxed()
@@ -72,13 +79,13 @@ fn triggered(records: DataStream<Record>, other: DataStream<Record>) -> DataStre
 
 fn joined(first: DataStream<Record>, second: DataStream<Record>) -> DataStream<String> {
     let met = first.join(second).key_by(|r| r.0, |r| r.0);
-    let pairs = met.window(Tumbling::event_time(ms(12_000)));
+    let pairs = met.window(Tumbling::event_time(ms(scaled(12_000))));
     pairs.map(|a, b| format!("{a:?} {b:?}")).boxed()
 }
 
 fn near(first: DataStream<Record>, second: DataStream<Record>) -> DataStream<String> {
     let met = first.key_by(|r| r.0).interval_join(second.key_by(|r| r.0));
-    let near = met.between(ms(0), ms(9_000));
+    let near = met.between(ms(0), ms(scaled(9_000)));
     near.map(|a: &Record, b: &Record| format!("{a:?} {b:?}")).boxed()
 }
 
@@ -107,11 +114,11 @@ impl KeyedProcessFunction<u64, Record> for Later {
     ) -> Result {
         count.update(cx, |n| *n += 1);
         let at = cx.timestamp().0;
-        cx.register_event_timer(Timestamp(at + 25_000));
+        cx.register_event_timer(Timestamp(at + scaled(25_000) as i64));
         // One of two is taken back.
-        cx.register_event_timer(Timestamp(at / 2 * 2 + 30_000));
+        cx.register_event_timer(Timestamp(at / 2 * 2 + scaled(30_000) as i64));
         if at % 2 == 0 {
-            cx.delete_event_timer(Timestamp(at + 30_000));
+            cx.delete_event_timer(Timestamp(at + scaled(30_000) as i64));
         }
         Ok(())
     }
@@ -152,14 +159,14 @@ fn run(kind: Kind, state: StateBackend, parallelism: u32, panics: u32) -> (BTree
     let source = |name: &str| {
         let strategy = WatermarkStrategy::bounded_out_of_orderness(ms(10));
         let strategy = strategy.timestamps(|r: &Record| (r.1 ^ 5) as i64);
-        let mut numbers = Generator::new(RECORDS, record);
+        let mut numbers = Generator::new(scaled(RECORDS), record);
         if slowly {
-            numbers = numbers.per_second(30_000.0);
+            numbers = numbers.per_second(scaled(30_000) as f64);
         }
         let records = env.source(name, numbers).watermarks(strategy);
         let (seen, left) = (seen.clone(), left.clone());
         let watched = records.map(move |record| {
-            if seen.fetch_add(1, SeqCst) % 43_001 == 43_000 {
+            if seen.fetch_add(1, SeqCst) % (scaled(43_000) + 1) == scaled(43_000) {
                 let more = left.fetch_update(SeqCst, SeqCst, |n| n.checked_sub(1));
                 assert!(more.is_err(), "as planned");
             }
@@ -177,7 +184,7 @@ fn run(kind: Kind, state: StateBackend, parallelism: u32, panics: u32) -> (BTree
             most = most.max(state.backends.iter().map(|backend| backend.keys).sum());
         }
         // Not in a loop that spins: the jobs of all tests share the cores.
-        std::thread::park_timeout(ms(1));
+        std::thread::park_timeout(ms(5));
     }
     job.wait().expect("comes to a good end");
     (out.values().into_iter().collect(), most)
@@ -185,12 +192,12 @@ fn run(kind: Kind, state: StateBackend, parallelism: u32, panics: u32) -> (BTree
 
 fn check(kind: Kind) {
     let (expected, _) = run(kind, StateBackend::Memory, 1, 0);
-    assert!(expected.len() > 10_000, "{} results", expected.len());
+    assert!(expected.len() as u64 > scaled(10_000), "{} results", expected.len());
     for (parallelism, moves) in [(1, false), (3, false), (2, true)] {
         let folder = tempfile::tempdir().expect("a folder");
         let rocksdb = RocksDbSettings {
             state_dir: folder.path().to_owned(),
-            table_memory: TABLE_MEMORY,
+            table_memory: scaled(TABLE_MEMORY),
             ..RocksDbSettings::default()
         };
         let backend = match moves {
@@ -199,7 +206,7 @@ fn check(kind: Kind) {
             true => StateBackend::Auto(AutoState { moves_at: Some(1), required: true, rocksdb }),
         };
         let (got, most) = run(kind, backend, parallelism, 2);
-        let times = most * ENTRY_BYTES / TABLE_MEMORY;
+        let times = most * ENTRY_BYTES / scaled(TABLE_MEMORY);
         assert!(times >= 10, "moves: {moves}, {most} entries are {times} times the memory");
         let missing: Vec<_> = expected.difference(&got).take(3).collect();
         let wrong: Vec<_> = got.difference(&expected).take(3).collect();

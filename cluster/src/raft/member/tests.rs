@@ -14,8 +14,9 @@ use std::path::Path;
 use std::sync::mpsc;
 use tidegate_actors::cluster_client::JobSpec;
 
-/// The seeds that `make test` runs. `TIDEGATE_SEED` selects one.
-const SEEDS: u64 = 200;
+/// The seeds that `make test` runs, and those with `LONG=1`. `TIDEGATE_SEED` selects one.
+const SEEDS: u64 = 50;
+const LONG_SEEDS: u64 = 200;
 
 /// The ticks with faults.
 const FAULTY_TICKS: u64 = 1500;
@@ -300,7 +301,10 @@ fn term_of(member: &super::Member) -> u64 {
 #[test]
 fn confirmed_changes_survive_lost_messages_cut_links_and_deaths() {
     let chosen = std::env::var("TIDEGATE_SEED").ok().and_then(|seed| seed.parse().ok());
-    let seeds = chosen.map_or(1..=SEEDS, |seed| seed..=seed);
+    let is_long = std::env::var("TIDEGATE_LONG").is_ok_and(|long| long == "1");
+    let count = if is_long { LONG_SEEDS } else { SEEDS };
+    let seeds = chosen.map_or(1..=count, |seed| seed..=seed);
+
     let (mut changes, mut terms, mut snapshots) = (0, 0, 0);
     for seed in seeds {
         println!("seed {seed}");
@@ -310,7 +314,10 @@ fn confirmed_changes_survive_lost_messages_cut_links_and_deaths() {
     println!(
         "{changes} changes were confirmed under {terms} leaders; {snapshots} snapshots were sent"
     );
-    assert!(chosen.is_some() || changes > 1000 && terms > 2 * SEEDS && snapshots > SEEDS / 4);
+    assert!(
+        chosen.is_some()
+            || changes > 5 * count as usize && terms > 2 * count && snapshots > count / 4
+    );
 }
 
 #[test]

@@ -109,7 +109,14 @@ fn owner(record: &Numbered, parallelism: u32) -> u32 {
     owner_of_group(key_group(key_hash(&record.0), groups), groups, parallelism)
 }
 
+/// Each case runs an operator many times, so only `make test LONG=1` has the usual number.
+fn cases() -> u32 {
+    if std::env::var("TIDEGATE_LONG").is_ok_and(|long| long == "1") { 256 } else { 64 }
+}
+
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(cases()))]
+
     #[test]
     fn aligned_windows(
         script in script(), cuts in cuts(), by_clock: bool,
