@@ -112,6 +112,7 @@ LONG_TIMING = integration(
     "cluster",
     "api_speed::",  # The answers, without their times.
     "autoscaler::a_dry_run",  # The simulation of the autoscaler.
+    "autoscaler::topics::transactions_are_no",  # A pause for alignment, which is no overload either.
     "state_speed::",  # Jobs on several TaskManagers, without a rate to reach.
 )
 
@@ -192,7 +193,7 @@ PARTS = [
     Part("timeouts", Stage.ALONE, TIMEOUTS, ["kafka"], paths=PACE, threads=3),
     Part("timing", Stage.ALONE, TIMING, ["kafka", "postgres"], paths=PACE, threads=1),
     Part("long", Stage.LONG, LONG, ["kafka", "postgres"]),
-    Part("long-timing", Stage.LONG, LONG_TIMING, threads=1),
+    Part("long-timing", Stage.LONG, LONG_TIMING, ["kafka"], threads=1),
 ]
 
 BY_NAME = {part.name: part for part in PARTS}
