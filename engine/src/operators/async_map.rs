@@ -9,7 +9,7 @@ mod settings;
 
 pub use settings::{AsyncSettings, Retry};
 
-use self::calls::{Calls, Pinned};
+use self::calls::{Calls, FirstPoll};
 use super::{Accounts, DeadLetterOutput, StageMember};
 use crate::build::OpenContext;
 use crate::channel::{Record, Signal};
@@ -204,30 +204,42 @@ where
     Fut: Future<Output = Result<O, E>> + 'static,
 {
     /// Enters a record and makes its first call. Returns the result if it is immediately available and may leave.
+    #[inline(always)]
     fn begin(&mut self, at: Timestamp, record: T) -> Result<Option<O>> {
         self.accounts.taken += 1;
 
         // Earlier records that wait get the next free calls.
         if self.calls.count() >= self.settings.capacity || !self.waiting.is_empty() {
-            let origin = self.letters.keep_origin();
-            let number = self.push_record(at, record, origin, self.current_split());
-            self.waiting.push_back(number);
+            self.enqueue(at, record, None)?;
             return Ok(None);
         }
 
-        let answer = match self.calls.try_now(|| (self.call)(record.clone(), 1)) {
+        match self.calls.try_now(|| (self.call)(record.clone(), 1)) {
             Ok(Ok(result)) if self.queue.is_empty() || self.leaves_at_once() => {
                 self.accounts.emitted += 1;
                 self.letters.accept();
-                return Ok(Some(result));
+                Ok(Some(result))
             }
-            answer => answer,
-        };
+            answer => {
+                self.enqueue(at, record, Some(answer))?;
+                Ok(None)
+            }
+        }
+    }
 
+    /// Keeps a record whose result can't leave yet. Without an `answer`, it waits for its first call.
+    // Inlining this would slow down the calls that answer at once, such as the hits of a cache.
+    #[cold]
+    #[inline(never)]
+    fn enqueue(&mut self, at: Timestamp, record: T, answer: Option<FirstPoll<O, Fut>>) -> Result {
         let origin = self.letters.keep_origin();
         let number = self.push_record(at, record, origin, self.current_split());
-        self.handle_first_poll(number, 1, answer)?;
-        Ok(None)
+
+        let Some(answer) = answer else {
+            self.waiting.push_back(number);
+            return Ok(());
+        };
+        self.handle_first_poll(number, 1, answer)
     }
 
     /// Makes the calls of waiting records, as far as there is room for them.
@@ -257,7 +269,7 @@ where
         &mut self,
         number: u64,
         attempt: u32,
-        answer: Result<Result<O, String>, Pinned<Fut>>,
+        answer: FirstPoll<O, Fut>,
     ) -> Result {
         let call = match answer {
             Ok(result) => return self.finish(number, result),
@@ -417,6 +429,7 @@ where
         Ok(())
     }
 
+    #[inline(always)]
     fn process<C: Collector<O>>(&mut self, at: Timestamp, value: T, out: &mut C) -> Result {
         match self.begin(at, value)? {
             Some(result) => out.collect(at, result),

@@ -48,6 +48,9 @@ impl Wake for CallWaker {
 /// A pinned call. Its allocation is reused once the call has its result.
 pub(super) type Pinned<Fut> = Pin<Box<Option<Fut>>>;
 
+/// The result of a call after its first poll, or the call if it has none yet.
+pub(super) type FirstPoll<O, Fut> = Result<Result<O, String>, Pinned<Fut>>;
+
 struct Call<Fut> {
     future: Pinned<Fut>,
     waker: Waker,
@@ -59,7 +62,7 @@ pub(super) struct Calls<Fut> {
     ready: Arc<Ready>,
     first: Waker,
     /// Allocation for the next call, so that calls which finish at their first poll allocate nothing.
-    spare: Option<Pinned<Fut>>,
+    spare: Pinned<Fut>,
     /// Numbers that were taken from `ready`.
     next: Vec<u64>,
     /// `true` if `next` was filled from `ready` in this turn.
@@ -67,6 +70,7 @@ pub(super) struct Calls<Fut> {
 }
 
 /// Polls a call, after `make` has created it if necessary. A panic becomes the call's error and doesn't affect the others.
+#[inline(always)]
 fn poll<O, E: Display, Fut: Future<Output = Result<O, E>>>(
     future: &mut Pinned<Fut>,
     waker: &Waker,
@@ -97,7 +101,7 @@ impl<Fut> Calls<Fut> {
             running: HashMap::new(),
             ready,
             first: Waker::from(Arc::new(first)),
-            spare: None,
+            spare: Box::pin(None),
             next: Vec::new(),
             refilled: false,
         }
@@ -125,19 +129,15 @@ impl<Fut> Calls<Fut> {
 }
 
 impl<O, E: Display, Fut: Future<Output = Result<O, E>>> Calls<Fut> {
-    /// Makes a call and polls it once. Returns its result, or the call if it has none yet.
-    pub fn try_now(
-        &mut self,
-        make: impl FnOnce() -> Fut,
-    ) -> Result<Result<O, String>, Pinned<Fut>> {
-        let mut future = self.spare.take().unwrap_or_else(|| Box::pin(None));
-        let Some(result) = poll(&mut future, &self.first, |slot| slot.set(Some(make()))) else {
-            return Err(future);
+    /// Makes a call and polls it once.
+    #[inline(always)]
+    pub fn try_now(&mut self, make: impl FnOnce() -> Fut) -> FirstPoll<O, Fut> {
+        let Some(result) = poll(&mut self.spare, &self.first, |slot| slot.set(Some(make()))) else {
+            return Err(std::mem::replace(&mut self.spare, Box::pin(None)));
         };
 
         // The finished call is dropped immediately, and only its memory is kept.
-        future.set(None);
-        self.spare = Some(future);
+        self.spare.set(None);
         Ok(result)
     }
 
