@@ -316,7 +316,11 @@ impl fmt::Display for Error {
 
         f.write_str(before)?;
         if let Some(operator) = &self.0.operator {
-            write!(f, "operator '{operator}': ")?;
+            // An error of a restore begins with the operator's uid, which is often its name.
+            let subject = format!("operator '{operator}'");
+            if !self.0.message.starts_with(&subject) {
+                write!(f, "{subject}: ")?;
+            }
         }
         f.write_str(&self.0.message)?;
         if let Some(origin) = &self.0.origin {
@@ -379,6 +383,13 @@ mod tests {
         let error = error.on_record(|| "a.csv:7".into());
         assert_eq!(error.to_string(), "operator 'parse': no such month: 13 (on a.csv:7)");
         assert_eq!(error.kind(), ErrorKind::User);
+    }
+
+    #[test]
+    fn an_operator_is_named_once() {
+        let at = |name| Error::user("operator 'sum': it has other state").at(name).to_string();
+        assert_eq!(at("sum"), "operator 'sum': it has other state");
+        assert_eq!(at("fold"), "operator 'fold': operator 'sum': it has other state");
     }
 
     #[test]

@@ -24,6 +24,7 @@ thread_local! {
 }
 
 /// Runs code and turns a panic into an error with operator, origin and message.
+#[inline]
 pub fn catch<R>(code: impl FnOnce() -> Result<R>) -> Result<R> {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
