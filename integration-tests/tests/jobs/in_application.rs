@@ -265,11 +265,14 @@ async fn the_start_fails_if_the_restore_does() {
 
     let env = StreamEnv::with_parallelism(1).with_checkpoints(folder.path(), OFTEN);
     let (source, words) = ChannelSource::<String>::new(1);
+    // The sink may have saved a result, and must not be the one that fails.
+    let (sink, _lengths) = ChannelSink::at_once(1);
     env.source("words", source)
         .key_by(String::clone)
         .reduce(|_, word| word)
         .uid("counts")
-        .sink("out", BlackHole);
+        .map(|word| word.len() as u64)
+        .sink("out", sink);
 
     let error = env.start("a").unwrap().started().await.unwrap_err().to_string();
     assert!(error.contains("counts"), "{error}");
