@@ -68,6 +68,8 @@ struct Traits {
     /// Its step gets such rows, so it may show the result of [half an update](crate::operators::held).
     has_halves: bool,
     lasting: Lasting,
+    /// The most joins without an end whose results change, on a way from a table to here.
+    changing_joins: u32,
     is_bounded: bool,
     /// The most steps that group or rank on a way from a table to here. Checkpoints contain this number.
     level: usize,
@@ -98,6 +100,7 @@ impl Traits {
             changes,
             has_halves: changes,
             lasting: self.lasting.max(other.lasting),
+            changing_joins: self.changing_joins.max(other.changing_joins),
             is_bounded: self.is_bounded && other.is_bounded,
             level: self.level.max(other.level),
             tables: format!("{} and {}", self.tables, other.tables),

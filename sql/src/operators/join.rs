@@ -14,6 +14,9 @@ use std::collections::VecDeque;
 use tidegate::operator::{Either, StateVisitor};
 use tidegate::prelude::*;
 
+/// The most milliseconds by which a row outlives its origin in the join before.
+const LONGEST_MARGIN: i64 = 60 * 60 * 1000;
+
 /// A join that stores the rows of both sides.
 #[derive(Clone)]
 pub struct Join {
@@ -22,6 +25,8 @@ pub struct Join {
     pub bounds: Option<Bounds>,
     /// `true` for a side whose rows ignore the time to live.
     pub never_expires: [bool; 2],
+    /// For each side, the number of joins in a row that may still change its rows.
+    pub earlier_joins: [u32; 2],
     pub expiry: Expiry,
     pub lifetimes: Lifetimes,
 }
@@ -73,6 +78,19 @@ pub struct Stored {
 pub type Sides = [VecDeque<Stored>; 2];
 
 impl Join {
+    /// Returns for how long the rows of a side get partners, if they end at an exact time.
+    ///
+    /// An earlier join can change a row until its last moment, and the change takes time to get here. If the row were gone by
+    /// then, both versions would count. So each join keeps its rows for longer than the one before it.
+    fn lifetime(&self, side: Side, time_to_live: i64) -> Option<i64> {
+        let margin = time_to_live.min(LONGEST_MARGIN) * i64::from(self.earlier_joins[side]);
+        self.ends_exactly(side).then_some(time_to_live.saturating_add(margin))
+    }
+
+    fn ends_exactly(&self, side: Side) -> bool {
+        self.expiry != Expiry::Swept && !self.never_expires[side]
+    }
+
     fn due(&self, side: Side, time: Timestamp, context: &Context) -> Option<Timestamp> {
         match self.bounds {
             Some(bounds) => Some(bounds.last_partner(side, time)),
@@ -80,7 +98,10 @@ impl Join {
             None => match self.expiry {
                 Expiry::Swept => context.due(time),
                 Expiry::Exact => self.lifetimes.end(side, time),
-                Expiry::WithPartners => self.lifetimes.end(side, self.lifetimes.end(side, time)?),
+                Expiry::WithPartners => {
+                    let end = self.lifetimes.end(side, time)?;
+                    self.lifetimes.end(side, end).max(self.lifetimes.end(side.other(), end))
+                }
             },
         }
     }
@@ -90,8 +111,8 @@ impl Join {
         sides[side].partition_point(|row| self.lifetimes.has_ended(side, row.time, context.time))
     }
 
-    /// Returns the place of a row. Of equal rows that expire, it is the oldest living one: the others may stand for any of them,
-    /// so they must not expire first.
+    /// Returns the place of a row. Of equal rows that expire, it is the oldest that hasn't [ended](Lifetimes::end): the others
+    /// may stand for any of them, so they must not expire first.
     fn find(&self, sides: &Sides, side: Side, row: &[Value], context: &Context) -> Option<usize> {
         let rows = &sides[side];
         let expires = context.timing.expires() && !self.never_expires[side];
@@ -180,10 +201,10 @@ impl Join {
         Ok(())
     }
 
-    fn remove(&self, sides: &mut Sides, side: Side, row: &[Value], context: &mut Context) {
+    /// Takes back a row and its results. Returns `false` if it is missing, because it has expired.
+    fn remove(&self, sides: &mut Sides, side: Side, row: &[Value], context: &mut Context) -> bool {
         let found = self.find(sides, side, row, context);
-        // It is missing only if it has expired.
-        let Some(own) = found.and_then(|index| sides[side].remove(index)) else { return };
+        let Some(own) = found.and_then(|index| sides[side].remove(index)) else { return false };
 
         // A pair on which the condition fails has been reported when it was new.
         let mut pairs = self.candidates(side, &own, &sides[side.other()]);
@@ -197,6 +218,7 @@ impl Join {
         if let Some(alone) = self.alone(side, &own) {
             context.emit(RowChange::delete(alone));
         }
+        true
     }
 
     fn schedule(&self, entry: &mut Timed<Sides>, context: &Context) {
@@ -254,11 +276,15 @@ impl Logic for Join {
             sides[side.other()].drain(..expired);
         }
 
-        if let Some(old) = &change.before {
-            self.remove(sides, side, old, context);
-        }
+        let was_forgotten =
+            change.before.is_some_and(|old| !self.remove(sides, side, &old, context));
         let deletions = context.results.len();
-        if let Some(new) = &change.after {
+
+        // The results of a forgotten row still count, so those of its next version must not.
+        let would_count_twice = was_forgotten && self.ends_exactly(side);
+        if let Some(new) = &change.after
+            && !would_count_twice
+        {
             self.insert(sides, side, new, context)?;
         }
 
@@ -286,8 +312,7 @@ impl Logic for Join {
     }
 
     fn note_time(&mut self, now: Timestamp, time_to_live: Option<i64>) {
-        let millis = time_to_live.filter(|_| self.expiry != Expiry::Swept);
-        let millis = self.never_expires.map(|lasts| millis.filter(|_| !lasts));
+        let millis = Side::BOTH.map(|side| self.lifetime(side, time_to_live?));
         let keeps_partners = self.expiry == Expiry::WithPartners && !millis.contains(&None);
         self.lifetimes.advance(now, Rule { millis, keeps_partners });
     }

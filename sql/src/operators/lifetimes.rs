@@ -64,15 +64,43 @@ impl Lifetimes {
         if self.periods.is_empty() && !state.has_saved(STATE) {
             return Ok(());
         }
+        state.value(STATE, self, Lifetimes::merge)
+    }
 
-        // Subtasks differ only in their clocks: in the start of the first period, and in their latest time.
-        state.value(STATE, self, |mut all, other| {
-            all.periods
-                .iter_mut()
-                .zip(other.periods)
-                .for_each(|((since, _), (other, _))| *since = other.min(*since));
-            all.latest = all.latest.max(other.latest);
-            all
-        })
+    /// Combines those of two subtasks, which differ only in their clocks: in the start of the first period, and in their latest
+    /// time.
+    fn merge(mut self, other: Lifetimes) -> Lifetimes {
+        for ((since, _), (other_since, _)) in self.periods.iter_mut().zip(other.periods) {
+            *since = other_since.min(*since);
+        }
+        self.latest = self.latest.max(other.latest);
+        self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rule(millis: i64) -> Rule {
+        Rule { millis: [Some(millis); 2], keeps_partners: false }
+    }
+
+    fn subtask([first, last]: [i64; 2]) -> Lifetimes {
+        let mut lifetimes = Lifetimes::default();
+        lifetimes.advance(Timestamp(first), rule(10));
+        lifetimes.advance(Timestamp(last), rule(10));
+        lifetimes
+    }
+
+    #[test]
+    fn a_row_that_has_ended_in_any_subtask_stays_so_after_a_merge() {
+        for (one, other) in [([100, 150], [120, 200]), ([120, 200], [100, 150])] {
+            let mut merged = subtask(one).merge(subtask(other));
+            merged.advance(Timestamp(300), rule(1000));
+
+            let ends = [0, 190, 191].map(|time| merged.end(Side::Left, Timestamp(time)));
+            assert_eq!(ends, [100, 200, 1191].map(|end| Some(Timestamp(end))));
+        }
     }
 }

@@ -70,7 +70,7 @@ pub trait Logic: Clone + Send + 'static {
     /// Handles an entry that is due, and removes it or sets a later time.
     fn fire(&self, key: &Value, entry: &mut Timed<Self::Content>, context: &mut Context) -> Result;
 
-    /// Hears the time of the clock before each row, sweep and checkpoint, if the step emits at once.
+    /// Hears the time of the clock before the rows of a turn, a sweep or a checkpoint, if the step emits at once.
     fn note_time(&mut self, _now: Timestamp, _time_to_live: Option<i64>) {}
 
     /// Returns the result for an input without rows.
@@ -203,11 +203,11 @@ impl<L: Logic> Stateful<L> {
         let context = &mut self.context;
         context.stamp = at;
         context.time = match context.timing {
-            Timing::AtOnce { time_to_live } => {
-                let now = *self.now.get_or_insert_with(|| self.clock.now());
+            Timing::AtOnce { time_to_live } => *self.now.get_or_insert_with(|| {
+                let now = self.clock.now();
                 self.logic.note_time(now, time_to_live);
                 now
-            }
+            }),
             Timing::PerWindow | Timing::InEventTime { .. } => at,
             Timing::AtEnd => Timestamp::MAX,
         };

@@ -181,6 +181,7 @@ impl Planner<'_> {
         let is_endless =
             matches!((step.method, step.timing), (Method::Symmetric(_), Timing::AtOnce { .. }));
         traits.changes |= is_endless && (left.is_outer || right.is_outer);
+        traits.changing_joins += u32::from(is_endless && traits.changes);
         if is_endless && !traits.is_bounded && self.settings.time_to_live.is_none() {
             self.warnings.push(format!(
                 "this join keeps all rows of {}; set 'table.exec.state.ttl' to limit that",
@@ -336,6 +337,7 @@ impl Planner<'_> {
 
         let has_outer_changes =
             step.sides.iter().any(|side| side.is_outer && side.input.traits.changes);
+        let earlier_joins = step.sides.each_ref().map(|side| side.input.traits.changing_joins);
         let [left, right] = step.sides;
         let left = self.compile_input(left, Side::Left, &columns, &required, demand)?;
         let right = self.compile_input(right, Side::Right, &columns, &required, demand)?;
@@ -352,7 +354,15 @@ impl Planner<'_> {
                     Expiry::Swept
                 };
                 let lifetimes = Lifetimes::default();
-                let join = Join { pairing, slots, bounds, never_expires, expiry, lifetimes };
+                let join = Join {
+                    pairing,
+                    slots,
+                    bounds,
+                    never_expires,
+                    earlier_joins,
+                    expiry,
+                    lifetimes,
+                };
                 Node::Join(flows, Stateful::new(join, step.timing, parameters))
             }
             _ => {

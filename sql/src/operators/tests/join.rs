@@ -15,6 +15,7 @@ fn join(is_outer: [bool; 2], bounds: Option<Bounds>) -> Join {
         slots: [slots(1), slots(1)],
         bounds,
         never_expires: [false; 2],
+        earlier_joins: [0; 2],
         lifetimes: Lifetimes::default(),
         expiry: if bounds.is_some() { Expiry::Swept } else { Expiry::WithPartners },
     }
@@ -262,4 +263,64 @@ fn a_row_that_has_expired_in_an_idle_run_stays_so() {
 
         assert_eq!(step.result(), sorted([vec![Some(100), Some(7)], vec![Some(101), Some(8)]]));
     }
+}
+
+/// Returns a join of a table with the results of an earlier join, which has paired the row 100 with 7 under the key 1.
+fn second_join(expiry: Expiry) -> Step<Join> {
+    let plain = join([expiry == Expiry::WithPartners, false], None);
+    let join = Join { expiry, never_expires: [false, true], earlier_joins: [1, 0], ..plain };
+    let mut step = Step::new(join, Timing::AtOnce { time_to_live: Some(10_000) });
+
+    for (side, key, value) in [(Side::Right, 1, 7), (Side::Right, 2, 8), (Side::Left, 1, 100)] {
+        push(&mut step, 0, side, RowChange::insert(row(&[Some(key), Some(value)])));
+    }
+    step
+}
+
+#[test]
+fn a_row_outlives_its_origin_in_an_earlier_join() {
+    for expiry in [Expiry::Exact, Expiry::WithPartners] {
+        for is_restored in [false, true] {
+            // The earlier join has sent a change or a barrier in the row's last second, and back pressure has delayed it.
+            let mut step = second_join(expiry);
+            step.harness.advance(Duration::from_secs(15)).unwrap();
+            if is_restored {
+                resume(&mut step, 50_000, Some(100_000));
+            }
+
+            push(&mut step, 0, Side::Right, RowChange::insert(row(&[Some(1), Some(9)])));
+            push(&mut step, 0, Side::Left, RowChange::delete(row(&[Some(1), Some(100)])));
+            push(&mut step, 0, Side::Left, RowChange::insert(row(&[Some(2), Some(100)])));
+
+            assert_eq!(step.result(), sorted([vec![Some(100), Some(8)]]));
+        }
+    }
+}
+
+#[test]
+fn the_update_of_a_forgotten_row_leaves_its_pairs_as_they_are() {
+    let of = |value| row(&[Some(1), Some(value)]);
+    for expiry in [Expiry::Exact, Expiry::WithPartners] {
+        let mut step = second_join(expiry);
+        step.harness.advance(Duration::from_secs(100)).unwrap();
+
+        push(&mut step, 0, Side::Left, RowChange::new(Some(of(100)), Some(of(101))));
+
+        assert_eq!(step.result(), sorted([vec![Some(100), Some(7)]]));
+    }
+}
+
+#[test]
+fn an_expired_row_is_kept_for_a_partner_that_lives_longer() {
+    let of = |value| row(&[Some(1), Some(value)]);
+    let join = Join { earlier_joins: [1, 0], ..join([true, false], None) };
+    let mut step = Step::new(join, Timing::AtOnce { time_to_live: Some(10_000) });
+    push(&mut step, 0, Side::Right, RowChange::insert(of(7)));
+    step.harness.advance(Duration::from_secs(9)).unwrap();
+    push(&mut step, 0, Side::Left, RowChange::insert(of(100)));
+
+    step.harness.advance(Duration::from_secs(19)).unwrap();
+    push(&mut step, 0, Side::Left, RowChange::delete(of(100)));
+
+    assert_eq!(step.result(), sorted([]));
 }
