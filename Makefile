@@ -120,7 +120,8 @@ package: setup ## Make the packages of the crates, and check that they compile a
 docs: setup ## Build the API documentation; a warning is an error
 	RUSTDOCFLAGS='-D warnings' cargo doc $(ALL) --no-deps
 
-# The package engine-docs runs those of the engine.
+# The package engine-docs runs those of the engine. The flags save time, as in .ci/rustc.
+doc-examples: export RUSTDOCFLAGS = -C debug-assertions=off -C overflow-checks=on -C strip=symbols
 doc-examples: setup ## Run the examples in the API documentation
 	cargo test $(ALL) --exclude tidegate-engine --doc --no-fail-fast -- --test-threads 4
 

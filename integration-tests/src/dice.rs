@@ -29,8 +29,3 @@ impl Dice {
 pub fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok()?.parse().ok()
 }
-
-/// Returns the size of a test: the first in CI, and the second under `make test LONG=1`.
-pub fn short_or_long<T>(short: T, long: T) -> T {
-    if number("TIDEGATE_LONG") == Some(1) { long } else { short }
-}

@@ -12,7 +12,6 @@ use super::job as savepoint_job;
 use super::job::{Run, has_read};
 use super::ledger::Ledger;
 use super::pace::Pace;
-use integration_tests::dice::short_or_long;
 use job::{CHANGES, EVENTS, RATE, READY, output, start};
 use std::ffi::OsString;
 use std::fs;
@@ -24,6 +23,7 @@ use tidegate::connectors::{BlackHole, Generator};
 use tidegate::engine::checkpoint::index::StateIndex;
 use tidegate::engine::checkpoint::{Checksum, SavepointKind, StateKind};
 use tidegate::engine::state::{RocksDbSettings, StateBackend};
+use tidegate::engine::testing::short_or_long;
 
 /// The folder of the golden savepoints, each in a folder of its own.
 const GOLDEN: &str = "tests/golden/savepoints";

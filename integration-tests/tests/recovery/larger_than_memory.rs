@@ -1,7 +1,6 @@
 //! Every kind of keyed state in whole jobs, each ten times larger than the memory for it, with
 //! checkpoints that share files and panics on the way: the same results as in memory.
 
-use integration_tests::dice::short_or_long;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, LazyLock};
@@ -12,6 +11,7 @@ use tidegate::engine::aggregator::sum;
 use tidegate::engine::checkpoint::{CheckpointSettings, RestartStrategy};
 use tidegate::engine::hash::key_hash;
 use tidegate::engine::state::{AutoState, RocksDbSettings, StateBackend};
+use tidegate::engine::testing::short_or_long;
 use tidegate::operator::{Collector, OpenContext};
 use tidegate::prelude::*;
 use tidegate::process::{KeyedProcessFunction, ProcessContext, TimerContext};
@@ -146,6 +146,8 @@ fn run(kind: Kind, state: StateBackend, parallelism: u32, panics: u32) -> (BTree
     let folder = tempfile::tempdir().expect("a folder");
     let mut env = StreamEnv::with_parallelism(parallelism);
     env.settings_mut().state = state;
+    // Each load of timers seeks in every key group, and so little memory holds only a few dozen timers.
+    env.settings_mut().max_parallelism = short_or_long(32, 1024);
     env.settings_mut().checkpoints = Some(CheckpointSettings {
         min_pause: Some(Duration::ZERO),
         ..CheckpointSettings::every(ms(20))

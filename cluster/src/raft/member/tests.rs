@@ -13,6 +13,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::Path;
 use std::sync::mpsc;
 use tidegate_actors::cluster_client::JobSpec;
+use tidegate_engine::testing::short_or_long;
 
 /// The seeds that `make test` runs, and those with `LONG=1`. `TIDEGATE_SEED` selects one.
 const SEEDS: u64 = 50;
@@ -301,8 +302,7 @@ fn term_of(member: &super::Member) -> u64 {
 #[test]
 fn confirmed_changes_survive_lost_messages_cut_links_and_deaths() {
     let chosen = std::env::var("TIDEGATE_SEED").ok().and_then(|seed| seed.parse().ok());
-    let is_long = std::env::var("TIDEGATE_LONG").is_ok_and(|long| long == "1");
-    let count = if is_long { LONG_SEEDS } else { SEEDS };
+    let count = short_or_long(SEEDS, LONG_SEEDS);
     let seeds = chosen.map_or(1..=count, |seed| seed..=seed);
 
     let (mut changes, mut terms, mut snapshots) = (0, 0, 0);

@@ -9,7 +9,7 @@ use crate::hash::{key_group, key_hash, owner_of_group};
 use crate::operator::Operator;
 use crate::side::SideOutput;
 use crate::testing::cut::{Case, Cuts, Kept, Numbered, Step, cuts, script};
-use crate::testing::{Attempt, OperatorHarness};
+use crate::testing::{Attempt, OperatorHarness, short_or_long};
 use crate::window::*;
 use proptest::prelude::*;
 use std::fmt::Debug;
@@ -111,7 +111,7 @@ fn owner(record: &Numbered, parallelism: u32) -> u32 {
 
 /// Each case runs an operator many times, so only `make test LONG=1` has the usual number.
 fn cases() -> u32 {
-    if std::env::var("TIDEGATE_LONG").is_ok_and(|long| long == "1") { 256 } else { 64 }
+    short_or_long(64, 256)
 }
 
 proptest! {
