@@ -1,11 +1,12 @@
 //! Computes filters and expressions for a batch of rows. A bad row fails alone.
 
 pub mod compile;
+pub mod intervals;
 
 use crate::row::arrays::{from_array, to_array};
 use crate::row::text::{self, Style};
+use crate::row::view::named;
 use crate::row::{Row, Value, ValueResult, decimal};
-use crate::shown::rows::named;
 use arrow::array::{RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{Fields, SchemaRef};
 use arrow::error::ArrowError;

@@ -7,7 +7,7 @@ use crate::operators::initial_content::InitialContent;
 use crate::operators::rejects::Rejects;
 use crate::operators::stateful::{Logic, Stateful};
 use crate::operators::windows::{self, Shape, Window};
-use crate::plan::{Answer, Flow, Node, Plan, Scan};
+use crate::plan::{Answer, Flow, Node, Plan, Scan, source_uid};
 use crate::row::{RowChange, Value, text, types};
 use crate::script::Script;
 use crate::settings::Settings;
@@ -31,11 +31,6 @@ pub type ProgramTable = Box<dyn FnOnce(&[usize]) -> Rows>;
 
 /// The key, the window and the aggregates of a group.
 type WindowResult = Windowed<Value, Vec<Value>>;
-
-/// Returns the uid of the source that reads a table, without the script's prefix.
-pub fn source_uid(table: &str) -> String {
-    format!("from {table}")
-}
 
 /// Builds the streams of one script.
 pub struct Builder<'a> {

@@ -1,7 +1,6 @@
 //! The options of `WITH` and `SET`, and the variables in their values.
 
 use crate::problem::{PlanResult, Position, Problem, refuse};
-use crate::tables::is_secret_option;
 use std::time::Duration;
 
 /// The names of a unit, and its size.
@@ -94,29 +93,6 @@ impl Setting {
         self.value = expanded + rest;
         Ok(names)
     }
-}
-
-/// Returns `true` if an option has a secret in its text, and not in a variable.
-pub fn has_literal_secret(name: &str, value: &str) -> bool {
-    let name = name.to_lowercase();
-    let secret = if let Some((_, rest)) = value.split_once("password=") {
-        rest.trim_start_matches(['"', '\''])
-    } else if name.ends_with("jaas.config") && !value.contains('=') {
-        // It only names a class, as for Amazon's IAM.
-        ""
-    } else if is_secret_option(&name)
-        || ["password", "secret", "token", "user-info", "key.pem", "jaas.config"]
-            .iter()
-            .any(|word| name.ends_with(word))
-    {
-        value.rsplit(':').next().unwrap_or(value)
-    } else {
-        let authority = value.split_once("://").and_then(|(_, rest)| rest.split('/').next());
-        authority
-            .and_then(|authority| authority.rsplit_once('@')?.0.split_once(':'))
-            .map_or("", |(_, password)| password)
-    };
-    !secret.is_empty() && !secret.starts_with("${")
 }
 
 /// The options of a table or a script. Of two with one name, the later one counts.

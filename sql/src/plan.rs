@@ -74,3 +74,8 @@ pub struct Plan {
     pub select: Option<Answer>,
     pub warnings: Vec<String>,
 }
+
+/// Returns the uid of the source that reads a table, without the script's prefix.
+pub fn source_uid(table: &str) -> String {
+    format!("from {table}")
+}

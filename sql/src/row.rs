@@ -12,6 +12,7 @@ pub mod text;
 pub mod time;
 pub mod types;
 mod value;
+pub mod view;
 mod write;
 
 pub use value::{Float, Value};

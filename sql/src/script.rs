@@ -2,12 +2,12 @@
 
 use crate::catalog::{Catalog, CatalogTable};
 use crate::functions::Functions;
-use crate::options::{Options, Setting, has_literal_secret};
+use crate::options::{Options, Setting};
 use crate::parse::{self, Command, Statement};
 use crate::plan::Plan;
 use crate::problem::{PlanResult, refuse};
 use crate::settings::Settings;
-use crate::shown::script::without_secrets;
+use crate::shown::script::{has_literal_secret, without_secrets};
 use crate::steps::{Planner, Query, Wish};
 use crate::tables::Table;
 use arrow::datatypes::Fields;

@@ -1,6 +1,5 @@
 //! Shows a job on its dashboard in the terms of its script. No result depends on this.
 
-pub mod rows;
 pub mod script;
 pub mod state;
 

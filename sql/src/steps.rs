@@ -20,7 +20,6 @@ mod top;
 mod union;
 mod window;
 
-pub use columns::with_offset;
 pub use output::Wish;
 
 use crate::catalog::{Catalog, CatalogTable};

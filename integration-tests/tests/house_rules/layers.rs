@@ -113,6 +113,34 @@ const CONNECTORS: Layers = Layers {
     exceptions: &[("format.rs", "kafka")],
 };
 
+const SQL: Layers = Layers {
+    folder: "sql/src/",
+    root: "crate::",
+    modules: &[
+        "problem",
+        "row",
+        "options",
+        "functions",
+        "parse",
+        "calc",
+        "tables",
+        "operators",
+        "plan",
+        "settings",
+        "catalog",
+        "steps",
+        "shown",
+        "script",
+        "answer",
+        "job",
+        "program",
+        "command",
+        "main",
+    ],
+    // The parser passes the type of a `CAST` through DataFusion as text, which only the parser can read.
+    exceptions: &[("functions/conversion.rs", "parse")],
+};
+
 const STATE_BACKEND: Layers = Layers {
     folder: "actors/src/state_backend/rocks/",
     root: "crate::state_backend::rocks::",
@@ -254,7 +282,7 @@ fn modules_below<'a>(code: &'a str, root: &str) -> Vec<(usize, &'a str)> {
 /// Complains about imports that point up.
 pub fn layers_point_down(checkout: &Checkout) -> Vec<String> {
     let complaints = checkout.sources().flat_map(|file| {
-        let layers = [ENGINE, ACTORS, CONNECTORS, STATE_BACKEND, JOBMANAGER].into_iter();
+        let layers = [ENGINE, ACTORS, CONNECTORS, SQL, STATE_BACKEND, JOBMANAGER].into_iter();
         layers.flat_map(|layers| match file.path.strip_prefix(layers.folder) {
             Some(path_in_folder) => layers.check(file, path_in_folder),
             None => Vec::new(),

@@ -2,10 +2,10 @@
 
 use super::{Catalog, CatalogTable};
 use crate::calc::compile::Compiler;
+use crate::calc::intervals::with_offset;
 use crate::parse::{ColumnSource, TableDefinition};
 use crate::problem::{PlanResult, Problem, refuse};
 use crate::row::types;
-use crate::steps::with_offset;
 use crate::tables::Table;
 use arrow::datatypes::{DataType, Fields, Schema};
 use datafusion_common::{Column, DFSchema};

@@ -1,6 +1,7 @@
 //! The text of a script without its secrets.
 
-use crate::options::{Setting, has_literal_secret};
+use crate::options::Setting;
+use crate::tables::is_secret_option;
 use regex::{Captures, Regex};
 use tidegate::actors::cluster_client::secrets::{HIDDEN, hide_in_script};
 
@@ -16,6 +17,29 @@ pub fn without_secrets(text: &str, secrets: &[Setting]) -> String {
     literals.fold(hide_in_script(&hidden), |text, literal| {
         text.replace(&literal, &format!("'{HIDDEN}'"))
     })
+}
+
+/// Returns `true` if an option has a secret in its text, and not in a variable.
+pub fn has_literal_secret(name: &str, value: &str) -> bool {
+    let name = name.to_lowercase();
+    let secret = if let Some((_, rest)) = value.split_once("password=") {
+        rest.trim_start_matches(['"', '\''])
+    } else if name.ends_with("jaas.config") && !value.contains('=') {
+        // It only names a class, as for Amazon's IAM.
+        ""
+    } else if is_secret_option(&name)
+        || ["password", "secret", "token", "user-info", "key.pem", "jaas.config"]
+            .iter()
+            .any(|word| name.ends_with(word))
+    {
+        value.rsplit(':').next().unwrap_or(value)
+    } else {
+        let authority = value.split_once("://").and_then(|(_, rest)| rest.split('/').next());
+        authority
+            .and_then(|authority| authority.rsplit_once('@')?.0.split_once(':'))
+            .map_or("", |(_, password)| password)
+    };
+    !secret.is_empty() && !secret.starts_with("${")
 }
 
 #[cfg(test)]

@@ -6,11 +6,10 @@ use crate::functions::operators::common_type;
 use crate::functions::typed::{MAX_OPERATIONS, Typed};
 use crate::operators::windows::Window;
 use crate::problem::{PlanResult, refuse};
-use crate::row::time::DAY_MILLIS;
 use crate::row::types;
 use arrow::datatypes::DataType;
 use datafusion_common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
-use datafusion_common::{Column, DFSchema, ScalarValue};
+use datafusion_common::{Column, DFSchema};
 use datafusion_expr::{BinaryExpr, Expr, Operator, cast};
 use std::collections::BTreeSet;
 
@@ -287,26 +286,5 @@ pub fn arguments_of<'a>(expr: &'a Expr, function: &str) -> Option<&'a [Expr]> {
         Expr::Alias(alias) => arguments_of(&alias.expr, function),
         Expr::ScalarFunction(call) if call.name() == function => Some(&call.args),
         _ => None,
-    }
-}
-
-/// Returns the length of a literal interval. One with months has none.
-pub fn millis_of(expr: &Expr) -> Option<i64> {
-    let ScalarValue::IntervalMonthDayNano(Some(span)) = expr.as_literal()? else { return None };
-    (span.months == 0).then(|| i64::from(span.days) * DAY_MILLIS + span.nanoseconds / 1_000_000)
-}
-
-/// Splits `time - INTERVAL '5' SECOND` into the time and the milliseconds that are added to it.
-pub fn with_offset(expr: &Expr) -> (&Expr, i64) {
-    match expr {
-        Expr::BinaryExpr(BinaryExpr {
-            left,
-            op: op @ (Operator::Plus | Operator::Minus),
-            right,
-        }) if let Some(span) = millis_of(right) => {
-            let (time, offset) = with_offset(left);
-            (time, offset.saturating_add(if *op == Operator::Plus { span } else { -span }))
-        }
-        _ => (expr, 0),
     }
 }

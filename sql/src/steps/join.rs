@@ -1,11 +1,10 @@
 //! Joins. Their conditions tell the key, and how long a row can find partners.
 
-use super::columns::{
-    Id, Role, among, arguments_of, conjuncts, ids_in, references, resolve, with_offset,
-};
+use super::columns::{Id, Role, among, arguments_of, conjuncts, ids_in, references, resolve};
 use super::edits::{Memory, of_kind};
 use super::flow::{Compiled, Demand, Time, Wanted, check_repeatable};
 use super::{Lasting, Planner, Relation, Step, Traits};
+use crate::calc::intervals::with_offset;
 use crate::functions::markers::AS_OF;
 use crate::operators::as_of::AsOf;
 use crate::operators::join::{Bounds, Expiry, Join};

@@ -1,7 +1,8 @@
 //! The text of an expression, for messages and as the name of stored state. It must stay the same in all versions.
 
 use super::Planner;
-use super::columns::{id_of, millis_of};
+use super::columns::id_of;
+use crate::calc::intervals::millis_of;
 use crate::functions::typed::Typed;
 use crate::row::text::{self, Style};
 use crate::row::{Value, types};

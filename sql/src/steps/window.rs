@@ -1,10 +1,11 @@
 //! Windows as a step that adds their bounds to each row. An aggregate over it usually replaces that step.
 
-use super::columns::{Id, Role, among, arguments_of, ids_in, millis_of, references, resolve};
+use super::columns::{Id, Role, among, arguments_of, ids_in, references, resolve};
 use super::flow::{Compiled, Demand, Time, Wanted};
 use super::origins::level;
 use super::{Planner, Relation, Step};
 use crate::calc::compile::position_of;
+use crate::calc::intervals::millis_of;
 use crate::functions::markers::WINDOW_BOUNDS;
 use crate::operators::calc::UNTIL_THE_END;
 use crate::operators::windows::{Shape, Window};

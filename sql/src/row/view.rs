@@ -1,7 +1,7 @@
 //! Rows and keys with the names of their columns.
 
-use crate::row::text::{self, Style};
-use crate::row::{RowChange, Value};
+use super::text::{self, Style};
+use super::{RowChange, Value};
 use arrow::datatypes::{Field, FieldRef, Fields};
 use std::any::Any;
 use std::collections::HashSet;
