@@ -210,9 +210,8 @@ region-faults: setup ## Delay, drop and cut the traffic between regions, for FAU
 
 ##@ Measure
 
-bench: setup ## Measure the NEXMark queries against bare loops, and against other engines if PEERS_DIR has their sources, outside the checkout
+bench: setup ## Measure the NEXMark queries against bare loops
 	"$$(.ci/example nexmark full)" --bench
-	@.ci/bench/peers
 
 bench-real: setup ## Compare jobs on Kafka topics and files with Flink, DuckDB and a bare loop; OPTIONS=--help lists the choices
 	@.ci/bench/real $(OPTIONS)

@@ -48,8 +48,7 @@ fn second_core(seconds: f64, score: &mut Score) {
 
 fn bare_pair(seconds: f64, score: &mut Score) {
     let table = begin(
-        "Parallelism 2 over two bare threads that ship keys to each other, events per second by the clock. They ship rare \
-         records\nfaster than the two threads of the peers, with which .ci/bench/peers compares.",
+        "Parallelism 2 over two bare threads that ship keys to each other, events per second by the clock.",
         ["query     ", "p 2 M/s", "bare M/s", "ratio", "cpu x", "target", "mark"],
     );
     for query in KEYED {
