@@ -19,7 +19,9 @@ pub use self::csv::Csv;
 pub use csv_out::CsvOut;
 pub use json::{JsonLines, JsonLinesOut};
 pub use lines::{Lines, LinesOut};
-pub(crate) use separator::{declared_separator, split_declaration};
+#[doc(hidden)]
+pub use separator::declared_separator;
+pub(crate) use separator::split_declaration;
 pub(crate) use split::Dialect;
 
 use tidegate_engine::checkpoint::StateParameters;

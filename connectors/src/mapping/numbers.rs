@@ -51,7 +51,7 @@ impl Scale {
 
 /// Returns `3` for `3.0`, as pandas writes the integers of a column with gaps. Other text stays as it is, and so does
 /// `1.000`, which means a thousand in many countries.
-pub(crate) fn without_zero_fraction(text: &str) -> &str {
+pub fn without_zero_fraction(text: &str) -> &str {
     let is_zero = |fraction: &str| {
         !matches!(fraction.len(), 0 | 3) && fraction.bytes().all(|digit| digit == b'0')
     };
@@ -77,6 +77,12 @@ pub(crate) fn narrow<E: Error>(number: f64) -> Result<f32, E> {
         return Err(E::custom(format_args!("{number:e} is too large for a float of 32 bits")));
     }
     Ok(narrow)
+}
+
+/// Returns `true` if a text has been parsed as an infinite float, although it has digits.
+#[inline]
+pub fn has_overflowed(text: &str, parsed: f64) -> bool {
+    parsed.is_infinite() && text.contains(|c: char| c.is_ascii_digit())
 }
 
 /// Parses digits as a float. Fails if they would become infinite.

@@ -58,12 +58,12 @@ fn take_item(rest: &mut &str, data_type: &DataType) -> Option<Value> {
         return take_items(rest, data_type);
     }
     if rest.starts_with('\'') {
-        return text::parse(&take_quoted(rest)?, data_type).ok();
+        return text::parse_field(&take_quoted(rest)?, data_type).ok();
     }
 
     let (word, after) = rest.split_at(rest.find(ENDS)?);
     *rest = after;
-    if word == "NULL" { Some(Value::Null) } else { text::parse(word, data_type).ok() }
+    if word == "NULL" { Some(Value::Null) } else { text::parse_field(word, data_type).ok() }
 }
 
 /// Takes a text in quotes, in which each quote is doubled.

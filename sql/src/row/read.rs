@@ -2,6 +2,8 @@
 
 mod cell;
 mod debezium_times;
+#[cfg(test)]
+mod tests;
 
 use super::layout::{Column, KeyRow, Layout, Notation, Rules, TableRow, Typing};
 use super::{Row, text};

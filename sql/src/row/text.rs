@@ -6,6 +6,7 @@ use super::{Value, ValueResult, nested, types};
 use arrow::datatypes::DataType;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use std::fmt::{Debug, UpperExp};
+use tidegate_connectors::{has_overflowed, without_zero_fraction};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Style {
@@ -89,6 +90,14 @@ fn show_time(value: &Value, data_type: &DataType, style: Style) -> String {
     }
 }
 
+/// Reads a field of a table. Unlike `CAST`, it refuses a number that is too large for a float, as all connectors do.
+pub fn parse_field(text: &str, data_type: &DataType) -> ValueResult {
+    match parse(text, data_type) {
+        Ok(Value::Float(number)) if has_overflowed(text, number.0) => Err(invalid(text, data_type)),
+        parsed => parsed,
+    }
+}
+
 pub fn parse(text: &str, data_type: &DataType) -> ValueResult {
     let word = text.trim_ascii();
     let value = match data_type {
@@ -108,9 +117,8 @@ pub fn parse(text: &str, data_type: &DataType) -> ValueResult {
             decimal::fit(decimal::parse(word, (*scale).into()), data_type).ok()
         }
         DataType::Struct(_) | DataType::List(_) => nested::parse(word, data_type),
-        // Programs that know only floats write 7 as 7.0.
         whole if whole.is_integer() => {
-            decimal::fit(word.strip_suffix(".0").unwrap_or(word).parse().ok(), whole).ok()
+            decimal::fit(without_zero_fraction(word).parse().ok(), whole).ok()
         }
         _ => None,
     };

@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 const SEPARATORS: &[u8] = b";\t|";
 
 /// Returns the separator in a line such as `sep=;`.
-pub(crate) fn declared_separator(line: &[u8]) -> Option<u8> {
+pub fn declared_separator(line: &[u8]) -> Option<u8> {
     match line {
         [b'"', start @ .., separator, b'"'] | [start @ .., separator]
             if start.eq_ignore_ascii_case(b"sep=") =>

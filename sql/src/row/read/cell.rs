@@ -154,6 +154,9 @@ impl<'de> Visitor<'de> for Cell<'_> {
 
     fn visit_f64<E: Error>(self, number: f64) -> Result<Value, E> {
         match &self.column.data_type {
+            DataType::Float32 if number.is_finite() && (number as f32).is_infinite() => {
+                self.finish(Err(text::invalid(&format!("{number:e}"), &DataType::Float32)))
+            }
             float if float.is_floating() => {
                 self.finish(cast(&number.into(), &DataType::Float64, float))
             }
@@ -176,7 +179,7 @@ impl<'de> Visitor<'de> for Cell<'_> {
             return self.finish(Err(text::invalid(text, &self.column.data_type)));
         }
 
-        match text::parse(text, &self.column.data_type) {
+        match text::parse_field(text, &self.column.data_type) {
             Err(_) if is_csv && is_null_word(text) => Ok(Value::Null),
             parsed => self.finish(parsed),
         }

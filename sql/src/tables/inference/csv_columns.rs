@@ -10,6 +10,7 @@ use arrow::datatypes::DataType;
 use csv::StringRecord;
 use tidegate::prelude::*;
 use tidegate_connectors::files::{self, format::Bad};
+use tidegate_connectors::format::text::declared_separator;
 
 /// The later of two that are equally frequent in a header wins.
 const DELIMITERS: &[u8] = b"|\t;,";
@@ -75,21 +76,15 @@ fn first_lines(path: &str, count: usize) -> PlanResult<Vec<Vec<String>>> {
 /// Returns the number of lines before the header, by the rule of the source.
 fn above_header(lines: &[String]) -> usize {
     let is_above = |(number, line): &(usize, &String)| {
-        line.trim_ascii().is_empty() || *number == 0 && declared_delimiter(line).is_some()
+        line.trim_ascii().is_empty()
+            || *number == 0 && declared_separator(line.as_bytes()).is_some()
     };
     lines.iter().enumerate().take_while(is_above).count()
 }
 
-/// Returns the delimiter in a line such as `sep=;`, which Excel puts first.
-fn declared_delimiter(line: &str) -> Option<u8> {
-    let (name, delimiter) = line.trim_matches('"').split_once('=')?;
-    let [delimiter] = delimiter.as_bytes() else { return None };
-    name.eq_ignore_ascii_case("sep").then_some(*delimiter)
-}
-
 /// Returns the delimiter and the records, from the header on.
 fn split(lines: &[String], delimiter: Option<u8>) -> (u8, Vec<StringRecord>) {
-    let declared = lines.first().and_then(|line| declared_delimiter(line));
+    let declared = lines.first().and_then(|line| declared_separator(line.as_bytes()));
     let lines = &lines[above_header(lines)..];
     let unquoted: String = lines.first().map_or("", String::as_str).split('"').step_by(2).collect();
     let most_used = DELIMITERS
@@ -116,7 +111,7 @@ pub(super) fn infer(path: &str, format: &mut Format) -> PlanResult<Inferred> {
     let header = &records[0];
 
     // Otherwise the source finds the delimiter of each file, and takes a comma in case of doubt.
-    let is_declared = declared_delimiter(&lines[0][0]).is_some();
+    let is_declared = declared_separator(lines[0][0].as_bytes()).is_some();
     if *delimiter != b',' && !is_declared && files.iter().all(|(other, _)| other == delimiter) {
         format.delimiter = Some(*delimiter);
     }

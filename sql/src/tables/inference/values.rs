@@ -5,6 +5,7 @@ use crate::row::types::{self, FINE_TIMESTAMP};
 use crate::row::{text, time};
 use arrow::datatypes::{DataType, Field};
 use std::collections::HashMap;
+use tidegate_connectors::has_overflowed;
 
 /// An object with more keys is a map, and is kept as text.
 pub const MAX_FIELDS: usize = 1000;
@@ -32,7 +33,7 @@ pub fn of_cell(text: &str) -> DataType {
         [_, ..] if digits.len() <= 38 && digits.iter().all(u8::is_ascii_digit) => {
             DataType::Decimal128(38, 0)
         }
-        _ if text.parse::<f64>().is_ok() => DataType::Float64,
+        _ if text.parse().is_ok_and(|number| !has_overflowed(text, number)) => DataType::Float64,
         _ if text.eq_ignore_ascii_case("true") || text.eq_ignore_ascii_case("false") => {
             DataType::Boolean
         }

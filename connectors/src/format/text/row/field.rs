@@ -5,7 +5,7 @@ use super::super::notation::Numbers;
 use super::super::row_error::{RowError, shorten};
 use super::Row;
 use crate::mapping::is_type;
-use crate::mapping::numbers::{Scale, without_zero_fraction};
+use crate::mapping::numbers::{Scale, has_overflowed, without_zero_fraction};
 use crate::mapping::times::{check_millis, is_timestamp, parse_millis};
 use serde::de::{DeserializeSeed, Deserializer, EnumAccess, Error, VariantAccess, Visitor};
 use serde::forward_to_deserialize_any;
@@ -50,7 +50,7 @@ impl Field<'_, '_> {
         };
 
         self.row.notation.check_point(self.text);
-        if number.into().is_infinite() && self.text.contains(|c: char| c.is_ascii_digit()) {
+        if has_overflowed(self.text, number.into()) {
             return Err(self.unreadable(&format_args!(
                 "it is too large for an {}",
                 std::any::type_name::<T>()
