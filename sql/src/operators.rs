@@ -12,6 +12,7 @@ pub mod join;
 pub mod latest;
 pub mod lifetimes;
 pub mod lookup;
+pub mod outliving;
 pub mod pairing;
 pub mod rejects;
 pub mod slots;

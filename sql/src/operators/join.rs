@@ -4,18 +4,16 @@
 //! happens, it is emitted at once, and replaced by its first pair.
 
 use super::lifetimes::{Lifetimes, Rule};
+use super::outliving::{after_joins, margin};
 use super::pairing::{Pairing, Side};
 use super::slots::Slots;
-use super::stateful::{Context, Logic, Timed};
+use super::stateful::{Context, Logic, Timed, Timing};
 use crate::calc::Numbered;
 use crate::row::{Row, RowChange, Value};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use tidegate::operator::{Either, StateVisitor};
 use tidegate::prelude::*;
-
-/// The most milliseconds by which a row outlives its origin in the join before.
-const LONGEST_MARGIN: i64 = 60 * 60 * 1000;
 
 /// A join that stores the rows of both sides.
 #[derive(Clone)]
@@ -79,12 +77,8 @@ pub type Sides = [VecDeque<Stored>; 2];
 
 impl Join {
     /// Returns for how long the rows of a side get partners, if they end at an exact time.
-    ///
-    /// An earlier join can change a row until its last moment, and the change takes time to get here. If the row were gone by
-    /// then, both versions would count. So each join keeps its rows for longer than the one before it.
     fn lifetime(&self, side: Side, time_to_live: i64) -> Option<i64> {
-        let margin = time_to_live.min(LONGEST_MARGIN) * i64::from(self.earlier_joins[side]);
-        self.ends_exactly(side).then_some(time_to_live.saturating_add(margin))
+        self.ends_exactly(side).then(|| after_joins(time_to_live, self.earlier_joins[side]))
     }
 
     fn ends_exactly(&self, side: Side) -> bool {
@@ -107,16 +101,28 @@ impl Join {
     }
 
     /// Returns the number of rows at the start of a side that have [ended](Lifetimes::end).
-    fn count_expired(&self, sides: &Sides, side: Side, context: &Context) -> usize {
-        sides[side].partition_point(|row| self.lifetimes.has_ended(side, row.time, context.time))
+    fn count_ended(&self, sides: &Sides, side: Side, now: Timestamp) -> usize {
+        sides[side].partition_point(|row| self.lifetimes.has_ended(side, row.time, now))
     }
 
-    /// Returns the place of a row. Of equal rows that expire, it is the oldest that hasn't [ended](Lifetimes::end): the others
-    /// may stand for any of them, so they must not expire first.
+    /// Returns the number of rows at the start of a side that a deletion takes only if no later one is equal.
+    fn count_settled(&self, sides: &Sides, side: Side, context: &Context) -> usize {
+        let time_to_live = match context.timing {
+            Timing::AtOnce { time_to_live: Some(millis) } if !self.never_expires[side] => millis,
+            _ => return sides[side].len(),
+        };
+
+        // Where partners expire, equal rows have different pairs. The earlier join has ended the rows that are in their margin.
+        let skips_margin = self.earlier_joins[side] > 0 && self.ends_exactly(side.other());
+        let ahead = if skips_margin { margin(time_to_live) } else { 0 };
+        self.count_ended(sides, side, Timestamp(context.time.0.saturating_add(ahead)))
+    }
+
+    /// Returns the place of a row. Of equal rows that expire, it is the oldest that can still change: the others may stand for
+    /// any of them, so they must not expire first.
     fn find(&self, sides: &Sides, side: Side, row: &[Value], context: &Context) -> Option<usize> {
         let rows = &sides[side];
-        let expires = context.timing.expires() && !self.never_expires[side];
-        let start = if expires { self.count_expired(sides, side, context) } else { rows.len() };
+        let start = self.count_settled(sides, side, context);
 
         let places = (start..rows.len()).chain((0..start).rev());
         self.slots[side]
@@ -272,7 +278,7 @@ impl Logic for Join {
         let sides = entry.content.get_or_insert_default();
         if !self.lifetimes.keeps_partners() {
             // Their pairs must stay as they are, however late the sweep is.
-            let expired = self.count_expired(sides, side.other(), context);
+            let expired = self.count_ended(sides, side.other(), context.time);
             sides[side.other()].drain(..expired);
         }
 

@@ -1,6 +1,7 @@
 //! The frame of all steps with keyed state: entries, their timers, late rows, the time to live and back pressure.
 
 use super::initial_content::BEGUN;
+use super::outliving::{SweepPause, after_joins};
 use super::rejects::Rejects;
 use crate::row::{Row, RowChange, Value};
 use serde::{Deserialize, Serialize};
@@ -169,6 +170,7 @@ pub struct Stateful<L: Logic> {
     clock: Clock,
     now: Option<Timestamp>,
     next_sweep: Timestamp,
+    sweep_pause: Option<SweepPause>,
     stats: Arc<SubtaskStats>,
 }
 
@@ -195,8 +197,20 @@ impl<L: Logic> Stateful<L> {
             clock: Clock::System,
             now: None,
             next_sweep: never,
+            sweep_pause: None,
             stats: Arc::default(),
         }
+    }
+
+    /// Makes its entries [outlive](super::outliving) the rows of so many joins before it.
+    pub fn outliving(mut self, joins: u32) -> Self {
+        if joins > 0
+            && let Timing::AtOnce { time_to_live: Some(millis) } = &mut self.context.timing
+        {
+            *millis = after_joins(*millis, joins);
+            self.sweep_pause = Some(SweepPause::default());
+        }
+        self
     }
 
     fn add(&mut self, at: Timestamp, Keyed { hash, key, value }: Keyed<Value, L::Input>) -> Result {
@@ -266,8 +280,10 @@ impl<L: Logic> Stateful<L> {
     }
 
     fn note_time(&mut self, now: Timestamp) {
-        if let Timing::AtOnce { time_to_live } = self.context.timing {
-            self.logic.note_time(now, time_to_live);
+        let Timing::AtOnce { time_to_live } = self.context.timing else { return };
+        self.logic.note_time(now, time_to_live);
+        if let (Some(pause), Some(millis)) = (&mut self.sweep_pause, time_to_live) {
+            pause.advance(now, millis);
         }
     }
 
@@ -282,6 +298,7 @@ impl<L: Logic> Clone for Stateful<L> {
             Stateful::new(self.logic.clone(), self.context.timing, self.parameters.clone());
         fresh.context.rejects = self.context.rejects.clone();
         fresh.context.awaits_table = self.context.awaits_table;
+        fresh.sweep_pause = self.sweep_pause;
         fresh
     }
 }
@@ -383,7 +400,8 @@ impl<L: Logic> Operator<Keyed<Value, L::Input>> for Stateful<L> {
         }
 
         self.note_time(now);
-        let is_done = self.fire_until(now, out)? == Progress::Forward;
+        let is_paused = self.sweep_pause.is_some_and(|pause| pause.lasts(now));
+        let is_done = is_paused || self.fire_until(now, out)? == Progress::Forward;
         self.next_sweep = now + if is_done { SWEEP_INTERVAL } else { Duration::from_millis(1) };
         Ok(())
     }
@@ -394,6 +412,7 @@ impl<L: Logic> Operator<Keyed<Value, L::Input>> for Stateful<L> {
             self.note_time(self.clock.now());
         }
 
+        SweepPause::state(&mut self.sweep_pause, state)?;
         self.logic.state(state)?;
         self.entries.state("entries", state)
     }

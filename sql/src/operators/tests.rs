@@ -5,6 +5,7 @@ mod as_of;
 mod held_deletions;
 mod join;
 mod latest;
+mod outliving;
 mod top;
 
 use super::slots::Slots;
@@ -71,7 +72,10 @@ struct Step<L: Logic> {
 
 impl<L: Logic> Step<L> {
     fn new(logic: L, timing: Timing) -> Self {
-        let operator = Stateful::new(logic, timing, StateParameters::default());
+        Self::of(Stateful::new(logic, timing, StateParameters::default()))
+    }
+
+    fn of(operator: Stateful<L>) -> Self {
         Step { harness: Self::start(Attempt::new(), &operator), operator, result: Vec::new() }
     }
 

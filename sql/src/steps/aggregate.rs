@@ -297,7 +297,8 @@ impl Planner<'_> {
                 }
                 let groups = Groups { aggregates, keys: keys.len() };
                 let step =
-                    Stateful::new(groups, timing, of_kind("GROUP BY", timing).and(parameters));
+                    Stateful::new(groups, timing, of_kind("GROUP BY", timing).and(parameters))
+                        .outliving(self.outlived_joins(&input.traits, Counting::Yes));
                 Ok((Node::Groups(self.flow(input, wanted)?, step), layout))
             }
         }

@@ -37,7 +37,8 @@ impl Planner<'_> {
         if must_keep {
             let warning = format!(
                 "'table.exec.state.ttl' doesn't apply to changing rows that are summed or ranked, nor to their results, because a \
-                 forgotten row would count twice; if their keys never end, use windows, or set '{COUNTED_ROWS}' = 'forget'"
+                 forgotten row would count twice; if their keys never end, or a UNION adds events to them, use windows, or \
+                 set '{COUNTED_ROWS}' = 'forget'"
             );
             position_or_push(&mut self.warnings, warning);
         }
@@ -91,6 +92,12 @@ impl Planner<'_> {
             position_or_push(&mut self.warnings, warning.to_owned());
         }
         Expiry::WithPartners
+    }
+
+    /// Returns the number of joins whose rows a sum or a rank over this input must outlive.
+    pub(super) fn outlived_joins(&self, input: &Traits, counting: Counting) -> u32 {
+        let is_at_risk = input.changes && self.outlasts(Lasting::AsResults, counting);
+        if is_at_risk { input.changing_joins } else { 0 }
     }
 
     /// Warns of what a time to live does to a step whose rows change.

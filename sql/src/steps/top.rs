@@ -273,6 +273,7 @@ impl Planner<'_> {
             self.warn_of_forgetting(&input.traits, demand);
         }
 
+        let joins = self.outlived_joins(&input.traits, wanted.reader.counting);
         let input = self.flow(input, wanted)?;
         if selection.replaces {
             let latest = Latest { keys, slots, duty: duty_for(demand), is_key };
@@ -291,7 +292,7 @@ impl Planner<'_> {
             has_rank,
             passes_deletions: selection.orders_result.is_some(),
         };
-        Ok((Node::Top(input, Stateful::new(top, timing, parameters)), layout))
+        Ok((Node::Top(input, Stateful::new(top, timing, parameters).outliving(joins)), layout))
     }
 
     /// Returns the order of a step with its description, and adds the columns that it needs to `layout`.

@@ -7,7 +7,7 @@ use crate::operators::aggregate::{Aggregates, Groups};
 use arrow::datatypes::DataType;
 use std::collections::BTreeSet;
 
-fn call(function: Aggregate, data_type: DataType) -> Call {
+pub(super) fn call(function: Aggregate, data_type: DataType) -> Call {
     Call {
         function,
         column: Some(1),

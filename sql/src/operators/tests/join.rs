@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidegate::operator::Either;
 
-fn join(is_outer: [bool; 2], bounds: Option<Bounds>) -> Join {
+pub(super) fn join(is_outer: [bool; 2], bounds: Option<Bounds>) -> Join {
     let pairing = Pairing { keys: 1, widths: [1, 1], is_outer, condition: Arc::default() };
     Join {
         pairing,
@@ -21,7 +21,7 @@ fn join(is_outer: [bool; 2], bounds: Option<Bounds>) -> Join {
     }
 }
 
-fn push(step: &mut Step<Join>, at: i64, side: Side, change: RowChange) {
+pub(super) fn push(step: &mut Step<Join>, at: i64, side: Side, change: RowChange) {
     let key = change.key(1);
     step.push(
         at,
@@ -181,7 +181,7 @@ fn the_pairs_of_an_expired_row_no_longer_change_before_its_sweep() {
 }
 
 /// Continues from a checkpoint with another time to live, `now` milliseconds after the first start.
-fn resume(step: &mut Step<Join>, now: i64, time_to_live: Option<i64>) {
+pub(super) fn resume(step: &mut Step<Join>, now: i64, time_to_live: Option<i64>) {
     step.operator.context.timing = Timing::AtOnce { time_to_live };
     step.restart_at(now);
 }
@@ -323,4 +323,19 @@ fn an_expired_row_is_kept_for_a_partner_that_lives_longer() {
     push(&mut step, 0, Side::Left, RowChange::delete(of(100)));
 
     assert_eq!(step.result(), sorted([]));
+}
+
+#[test]
+fn a_row_in_its_margin_keeps_its_pairs_when_an_equal_one_is_deleted() {
+    let of = |value| row(&[Some(1), Some(value)]);
+    let join = Join { earlier_joins: [1, 0], ..join([true, false], None) };
+    let mut step = Step::new(join, Timing::AtOnce { time_to_live: Some(10_000) });
+    push(&mut step, 0, Side::Right, RowChange::insert(of(7)));
+    push(&mut step, 0, Side::Left, RowChange::insert(of(100)));
+    step.harness.advance(Duration::from_secs(12)).unwrap();
+
+    push(&mut step, 0, Side::Left, RowChange::insert(of(100)));
+    push(&mut step, 0, Side::Left, RowChange::delete(of(100)));
+
+    assert_eq!(step.result(), sorted([vec![Some(100), Some(7)]]));
 }
