@@ -16,9 +16,6 @@ use tidegate_connectors::late_type::STRUCT_NAME;
 const INFERENCE_ADVICE: &str =
     "; the type comes from the first 5,000 rows, so declare the columns with CREATE TABLE";
 
-/// Above this, several integers become the same float.
-const MAX_EXACT_INTEGER: f64 = ((1_u64 << f64::MANTISSA_DIGITS) - 1) as f64;
-
 /// Reads the value of one column.
 #[derive(Clone, Copy)]
 pub(super) struct Cell<'a> {
@@ -162,12 +159,6 @@ impl<'de> Visitor<'de> for Cell<'_> {
             }
             float if float.is_floating() => {
                 self.finish(cast(&number.into(), &DataType::Float64, float))
-            }
-            // The parser may have rounded it. After an error, the format tries again with the exact digits.
-            DataType::Int64
-                if self.rules.notation == Notation::Json && number.abs() > MAX_EXACT_INTEGER =>
-            {
-                self.finish(Err(text::invalid(&format!("{number:e}"), &DataType::Int64)))
             }
             _ => self.visit_str(&format!("{number:?}")),
         }

@@ -3,7 +3,7 @@
 use crate::row::layout::{Layout, Notation, Rules, TableRow};
 use crate::row::text::{self, Style};
 use crate::row::types;
-use arrow::datatypes::DataType::{self, Boolean, Float32, Float64, Int32, Int64};
+use arrow::datatypes::DataType::{self, Boolean, Float32, Float64, Int32};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::fmt::Debug;
@@ -47,7 +47,6 @@ fn read(field: &str, data_type: &DataType, notation: Notation) -> [String; 2] {
         Boolean => in_rust::<bool>(field, notation),
         Float32 => in_rust::<f32>(field, notation),
         Float64 => in_rust::<f64>(field, notation),
-        Int64 => in_rust::<i64>(field, notation),
         _ => in_rust::<i32>(field, notation),
     };
     [of_rust, in_sql(field, data_type, notation)].map(|value| value.unwrap_or(REFUSED.to_owned()))
@@ -61,7 +60,6 @@ fn rust_and_sql_read_the_same_numbers_in_csv_and_json() {
         ("3.5", Int32, REFUSED),
         ("-2147483648", Int32, "-2147483648"),
         ("2147483648", Int32, REFUSED),
-        ("9007199254740993.00", Int64, "9007199254740993"),
         ("3.4028235e38", Float32, "3.4028235e38"),
         ("1e39", Float32, REFUSED),
         ("1e39", Float64, "1e39"),
