@@ -210,6 +210,16 @@ class Changes(WithTables):
         self.assertIn("pairs with forgotten partners", attempt(tables + chained, "--check").stderr)
         self.assertIn("no longer reach those pairs", attempt(tables + query.replace("LEFT ", ""), "--check").stderr)
 
+    def test_a_time_to_live_warns_of_pairs_that_a_busy_key_keeps(self) -> None:
+        table = "SET 'table.exec.state.ttl' = '1 d';" + self.topic("a", PAIRS, PLAIN)
+        pairs = "FROM a x LEFT JOIN a y ON x.k = y.k"
+        ranked = f"SELECT * FROM (SELECT y.v, ROW_NUMBER() OVER (ORDER BY y.v) AS n {pairs}) WHERE n = 1"
+
+        for query in (ranked, f"SELECT max(y.v) {pairs}"):
+            self.assertIn("keeps all rows of a key", attempt(table + query, "--check").stderr)
+        for query in (ranked.replace("LEFT ", ""), f"SELECT sum(y.v) {pairs}"):
+            self.assertNotIn("keeps all rows of a key", attempt(table + query, "--check").stderr)
+
     def test_a_time_to_live_warns_of_deletions_that_it_loses(self) -> None:
         tables = "SET 'table.exec.state.ttl' = '1 d';" + self.topic("s", PAIRS, UPSERTS) + self.topic("o", PAIRS, UPSERTS)
         self.assertIn("the deletion of a forgotten row", attempt(tables + "INSERT INTO o SELECT v, k FROM s", "--check").stderr)

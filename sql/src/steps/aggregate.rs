@@ -279,7 +279,7 @@ impl Planner<'_> {
         let aggregates = Aggregates {
             calls: calls.into_iter().map(|bound| bound.call).collect(),
             slots: Slots::new(names),
-            parameters: parameters.clone(),
+            parameters,
         };
 
         match grouping {
@@ -287,21 +287,38 @@ impl Planner<'_> {
                 layout.extend(bounds);
                 Ok((Node::WindowAggregate(self.flow(input, wanted)?, window, aggregates), layout))
             }
-            Grouping::Keys(mut timing) => {
-                let keeps_input = self.must_keep(input.traits.lasting, Counting::Yes);
-                if keeps_input || self.must_keep(Lasting::AsResults, demand.counting()) {
-                    timing = timing.without_expiry();
-                }
-                if timing.expires() {
-                    self.warn_of_forgetting(&input.traits, demand);
-                }
+            Grouping::Keys(timing) => {
                 let groups = Groups { aggregates, keys: keys.len() };
-                let step =
-                    Stateful::new(groups, timing, of_kind("GROUP BY", timing).and(parameters))
-                        .outliving(self.outlived_joins(&input.traits, Counting::Yes));
+                let step = self.step_of_groups(groups, timing, &input.traits, demand);
                 Ok((Node::Groups(self.flow(input, wanted)?, step), layout))
             }
         }
+    }
+
+    /// Returns the operator of a `GROUP BY`, with the time to live that is safe between its input and its reader.
+    fn step_of_groups(
+        &mut self,
+        groups: Groups,
+        mut timing: Timing,
+        input: &Traits,
+        demand: &Demand,
+    ) -> Stateful<Groups> {
+        let keeps_input = self.must_keep(input.lasting, Counting::Yes);
+        if keeps_input || self.must_keep(Lasting::AsResults, demand.counting()) {
+            timing = timing.without_expiry();
+        }
+
+        if timing.expires() {
+            self.warn_of_forgetting(input, demand);
+            let is_extreme = |call: &Call| matches!(call.function, Aggregate::Min | Aggregate::Max);
+            if groups.aggregates.calls.iter().any(is_extreme) {
+                self.warn_of_stored_pairs(input);
+            }
+        }
+
+        let parameters = of_kind("GROUP BY", timing).and(groups.aggregates.parameters.clone());
+        let joins = self.outlived_joins(input, Counting::Yes);
+        Stateful::new(groups, timing, parameters).outliving(joins)
     }
 
     fn group_parameters(

@@ -100,6 +100,15 @@ impl Planner<'_> {
         if is_at_risk { input.changing_joins } else { 0 }
     }
 
+    /// Warns of a step that stores each row in case it is taken back, if a join before it forgets rows without telling it.
+    pub(super) fn warn_of_stored_pairs(&mut self, input: &Traits) {
+        if input.changes && input.changing_joins > 0 {
+            let warning = "despite 'table.exec.state.ttl', a rank, MIN or MAX over a join whose results change keeps all rows of a key \
+                           for as long as that key gets more; add a period, such as the day, to the key";
+            position_or_push(&mut self.warnings, warning.to_owned());
+        }
+    }
+
     /// Warns of what a time to live does to a step whose rows change.
     pub(super) fn warn_of_forgetting(&mut self, input: &Traits, demand: &Demand) {
         let is_copy = demand.reader.as_ref().is_none_or(Reader::has_key_of_step);

@@ -271,6 +271,7 @@ impl Planner<'_> {
         }
         if timing.expires() && selection.orders_result.is_none() {
             self.warn_of_forgetting(&input.traits, demand);
+            self.warn_of_stored_pairs(&input.traits);
         }
 
         let joins = self.outlived_joins(&input.traits, wanted.reader.counting);
