@@ -2,6 +2,7 @@
 
 use fantoccini::{Client, ClientBuilder, Locator};
 use hyper_util::client::legacy::connect::HttpConnector;
+use integration_tests::ports;
 use integration_tests::processes::Running;
 use integration_tests::this_test::skip;
 use std::io::{BufRead, BufReader};
@@ -60,15 +61,16 @@ pub fn run<F: Future<Output = ()>>(test: impl FnOnce(Page) -> F) {
 
 /// Starts `chromedriver`, and returns it with its port; `None` if it isn't installed.
 fn start_driver() -> Option<(Running, u16)> {
+    // With port 0, it takes one that is free for IPv6, and exits if a connection has that port for IPv4.
+    let port = ports::lease();
     let mut driver = Command::new("chromedriver");
-    let driver = driver.arg("--port=0").stdout(Stdio::piped()).spawn();
+    let driver = driver.arg(format!("--port={port}")).stdout(Stdio::piped()).spawn();
     let mut driver = Running(driver.ok()?);
+
     let said = BufReader::new(driver.0.stdout.take().expect("it is piped"));
-    let port = said.lines().map_while(Result::ok).find_map(|line| {
-        let port = line.split_once("successfully on port ")?.1;
-        port.trim_end_matches('.').parse::<u16>().ok()
-    });
-    Some((driver, port.expect("chromedriver tells its port")))
+    let has_started = said.lines().map_while(Result::ok).any(|line| line.contains("successfully"));
+    assert!(has_started, "chromedriver listens at port {port}");
+    Some((driver, port))
 }
 
 /// Starts a browser through the driver at this port.
