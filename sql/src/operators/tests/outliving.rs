@@ -130,7 +130,10 @@ fn pass_on(pairs: Vec<RowChange>, next: &mut Step<Join>) {
 proptest! {
     #[test]
     fn an_event_counts_once_through_two_joins_despite_delays_and_other_times_to_live(
-        turns in proptest::collection::vec((0..3000_i64, 0..2_usize, proptest::option::weighted(0.2, 3000..20_000_i64)), 0..15),
+        turns in proptest::collection::vec(
+            (0..3000_i64, 0..2_usize, proptest::bool::weighted(0.25), proptest::option::weighted(0.2, 3000..20_000_i64)),
+            0..15,
+        ),
         is_outer: bool,
     ) {
         let [mut first, mut second] = [0, 1].map(|earlier| join_with_table(earlier, is_outer));
@@ -138,8 +141,11 @@ proptest! {
         let mut of_second = [0; 2];
         let mut now = 0;
 
-        for (event, (delay, key, next_time_to_live)) in (0..).zip(&turns) {
-            flip(&mut first, 0, &mut of_first);
+        for (event, (delay, key, moves, next_time_to_live)) in (0..).zip(&turns) {
+            // A move renews all pairs in the second join, so it must be rare.
+            if *moves {
+                flip(&mut first, 0, &mut of_first);
+            }
             push(&mut first, 0, Side::Left, RowChange::insert(row(&[Some(0), Some(event)])));
             let pairs = first.harness.values();
 
