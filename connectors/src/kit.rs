@@ -17,6 +17,8 @@ pub(crate) mod letter_line;
 #[cfg(feature = "async")]
 pub mod lookup_cache;
 pub(crate) mod outage;
+#[doc(hidden)]
+pub mod reader_thread;
 #[cfg(test)]
 pub(crate) mod testing;
 mod tls;

@@ -104,15 +104,24 @@ impl Client {
 
     /// Waits for a while. Fails as soon as the subtask has ended.
     pub fn pause(&self, time: Duration) -> Result {
-        match self.closed.recv_timeout(time) {
-            Err(RecvTimeoutError::Timeout) => Ok(()),
-            _ => Err(Error::cancelled("the subtask has ended")),
-        }
+        pause(&self.closed, time)
     }
 
     pub fn is_closed(&self) -> bool {
         self.closed.try_recv() == Err(TryRecvError::Disconnected)
     }
+}
+
+/// Waits for a while. Fails as soon as `closed` is disconnected.
+pub(super) fn pause(closed: &Receiver<Infallible>, time: Duration) -> Result {
+    match closed.recv_timeout(time) {
+        Err(RecvTimeoutError::Timeout) => Ok(()),
+        _ => Err(subtask_ended()),
+    }
+}
+
+pub(super) fn subtask_ended() -> Error {
+    Error::cancelled("the subtask has ended")
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use super::lines::Lines;
 use super::source::Reconnect;
 use crate::format::frames;
 use crate::kit::dns;
-use crossbeam_channel::{Receiver, Sender};
+use crate::kit::reader_thread::Outlet;
 use socket2::{SockRef, TcpKeepalive};
 use std::io::{self, Read};
 use std::net::{Shutdown, SocketAddr, TcpStream};
@@ -13,7 +13,6 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::sync::Mutex;
-use tidegate_engine::waker::Waker;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -32,14 +31,11 @@ pub(crate) enum Event {
     Lines(Vec<u8>),
     /// The beginning of a line that is too long, and the length of the line.
     TooLong(Vec<u8>, u64),
-    Failed(Error),
-    End,
 }
 
 /// The state that the thread and its subtask share.
 #[derive(Default)]
 pub(crate) struct Shared {
-    pub(crate) is_awaited: AtomicBool,
     stopped: AtomicBool,
     connection: Mutex<Option<TcpStream>>,
 }
@@ -69,11 +65,8 @@ pub(crate) struct Thread {
     pub(crate) max_line_bytes: usize,
     /// `false` if each message follows its length.
     pub(crate) is_text: bool,
-    pub(crate) events: Sender<Event>,
-    /// Closed when the subtask is dropped.
-    pub(crate) gone: Receiver<()>,
+    pub(crate) outlet: Outlet<Event>,
     pub(crate) shared: Arc<Shared>,
-    pub(crate) waker: Waker,
 }
 
 /// The reason why a connection has no more lines.
@@ -85,26 +78,12 @@ enum Ended {
 }
 
 impl Thread {
-    pub(crate) fn run(self) {
-        let last = match self.read() {
-            Ok(true) => Event::End,
-            Ok(false) => return,
-            Err(error) => Event::Failed(error),
-        };
-        self.send(last);
-    }
-
     fn send(&self, event: Event) -> bool {
-        // Before the wake, so that the subtask finds the event.
-        let sent = self.events.send(event).is_ok();
-        if self.shared.is_awaited.swap(false, SeqCst) {
-            self.waker.wake();
-        }
-        sent
+        self.outlet.send(event).is_ok()
     }
 
-    /// Reads connection after connection. Returns `false` if the subtask was dropped.
-    fn read(&self) -> Result<bool> {
+    /// Reads connection after connection.
+    pub(crate) fn run(&self) -> Result {
         let mut failures = 0;
         loop {
             let ended = match connect(&self.address) {
@@ -115,19 +94,16 @@ impl Thread {
                 Err(error) => Ended::Closed(Some(error)),
             };
             let error = match ended {
-                Ended::Gone => return Ok(false),
+                Ended::Gone => return Ok(()),
                 Ended::Closed(error) => error,
             };
 
             failures += 1;
             let Some(pause) = self.reconnect.pause(failures) else {
-                return error.map_or(Ok(true), |error| Err(self.lost(&error)));
+                return error.map_or(Ok(()), |error| Err(self.lost(&error)));
             };
             tracing::info!(address = %self.address, ?error, "the connection ended; connecting again");
-            // Nothing is ever sent: only a dropped reader cuts the pause short.
-            if self.gone.recv_timeout(pause) != Err(crossbeam_channel::RecvTimeoutError::Timeout) {
-                return Ok(false);
-            }
+            self.outlet.pause(pause)?;
         }
     }
 

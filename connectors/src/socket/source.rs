@@ -3,10 +3,8 @@
 use super::read::{Event, Shared, Thread};
 use crate::format::{Decoded, Decoder, FormatContext, Message, RETRY_DELAY, Text, frames};
 use crate::kit::dead_letters::{BadRecords, OnError};
-use crossbeam_channel::{Receiver, Sender, bounded};
+use crate::kit::reader_thread::{ReaderThread, Received};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::SeqCst;
-use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::error::{Error, Result};
@@ -185,36 +183,28 @@ impl<D: Decoder> Source for SocketLines<D> {
         let bad = self.on_error.open_in(context)?;
 
         let shared = Arc::new(Shared::default());
-        let (events_in, events) = bounded(MAX_QUEUED_EVENTS);
-        let (stop, gone) = bounded(0);
-        let mut thread = None;
+        let mut events = None;
         if context.subtask() == 0 {
-            let reading = Thread {
-                address: self.address.clone(),
-                reconnect: self.reconnect,
-                max_line_bytes: self.max_line_bytes,
-                is_text: D::IS_TEXT,
-                events: events_in,
-                gone,
-                shared: shared.clone(),
-                waker: context.waker(),
+            let SocketLines { reconnect, max_line_bytes, .. } = *self;
+            let address = self.address.clone();
+            let shared = shared.clone();
+            let read = move |outlet| {
+                Thread { address, reconnect, max_line_bytes, is_text: D::IS_TEXT, outlet, shared }
+                    .run()
             };
-            let handle = thread::Builder::new()
-                .name("tidegate-socket".into())
-                .spawn(move || reading.run())
-                .map_err(|error| {
-                    Error::external(format_args!("can't start a thread to read a socket: {error}"))
-                })?;
-            thread = Some(handle);
+            events = Some(ReaderThread::start(
+                "tidegate-socket",
+                MAX_QUEUED_EVENTS,
+                context.waker(),
+                read,
+            )?);
         }
 
         Ok(SocketReader {
             decoder,
             address: self.address.clone(),
             max_line_bytes: self.max_line_bytes,
-            events: thread.is_some().then_some(events),
-            stop: Some(stop),
-            thread,
+            events,
             shared,
             bad,
             tap: context.record_tap(),
@@ -236,9 +226,7 @@ pub struct SocketReader<D = Text> {
     address: String,
     max_line_bytes: usize,
     /// `None` if this subtask has nothing to read.
-    events: Option<Receiver<Event>>,
-    stop: Option<Sender<()>>,
-    thread: Option<JoinHandle<()>>,
+    events: Option<ReaderThread<Event>>,
     shared: Arc<Shared>,
     bad: BadRecords,
     tap: RecordTap,
@@ -262,26 +250,18 @@ impl<D> SocketReader<D> {
             None => {}
         }
 
-        let event = events.try_recv().or_else(|_| {
-            // Then try again: the thread may have sent an event just before it could see the flag.
-            self.shared.is_awaited.store(true, SeqCst);
-            events.try_recv()
-        });
-
-        match event {
-            Err(crossbeam_channel::TryRecvError::Empty) => Ok(Some(Poll::Wait(MAX_IDLE_WAIT))),
-            Err(_) => Err(Error::internal("the reading thread is gone")),
-            Ok(Event::End) => {
+        match events.poll()? {
+            Received::Pending => Ok(Some(Poll::Wait(MAX_IDLE_WAIT))),
+            Received::End => {
                 self.events = None;
                 Ok(Some(Poll::End))
             }
-            Ok(Event::Failed(error)) => Err(error),
-            Ok(Event::TooLong(raw, length)) => {
+            Received::Item(Event::TooLong(raw, length)) => {
                 self.line += 1;
                 self.reject(&self.too_long(length), &raw, length)?;
                 Ok(None)
             }
-            Ok(Event::Lines(lines)) => {
+            Received::Item(Event::Lines(lines)) => {
                 self.lines = lines;
                 self.at = 0;
                 Ok(None)
@@ -366,7 +346,7 @@ impl<D: Decoder> SourceReader for SocketReader<D> {
     }
 
     fn pause_intake(&mut self, is_paused: bool) {
-        let queued = self.events.as_ref().map_or(0, Receiver::len);
+        let queued = self.events.as_ref().map_or(0, ReaderThread::queued);
         self.last_events = is_paused.then(|| self.last_events.unwrap_or(queued));
     }
 
@@ -392,15 +372,11 @@ impl<D: Decoder> SourceReader for SocketReader<D> {
 
 impl<D> Drop for SocketReader<D> {
     fn drop(&mut self) {
-        // The thread may be waiting for room in the channel, or between two connections.
-        self.events = None;
-        self.stop = None;
-        let ends_now = self.shared.stop();
         // A thread that is still connecting may take seconds. It ends on its own.
-        if let Some(thread) = self.thread.take()
-            && (ends_now || thread.is_finished())
+        if self.shared.stop()
+            && let Some(thread) = &mut self.events
         {
-            let _ = thread.join();
+            thread.join_on_drop();
         }
     }
 }

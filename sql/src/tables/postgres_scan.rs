@@ -1,13 +1,15 @@
 //! Reads a table of PostgreSQL once. A query has no position to go back to, so this source can't be replayed.
 
 use crate::row::layout::TableRow;
-use crossbeam_channel::{Receiver, TryRecvError, bounded};
 use tidegate::operator::{Poll, Source, SourceReader};
 use tidegate::prelude::*;
+use tidegate_connectors::kit::reader_thread::{ReaderThread, Received};
 use tidegate_connectors::postgres::Queries;
 
 const BUFFERED_ROWS: usize = 4096;
-const POLL_INTERVAL: Duration = Duration::from_millis(2);
+
+/// The longest wait of a reader. Usually its thread ends it earlier.
+const MAX_IDLE_WAIT: Duration = Duration::from_secs(60);
 
 /// The source that runs one query.
 #[derive(Clone)]
@@ -29,23 +31,22 @@ impl Source for Scan {
             )));
         }
 
-        let (sender, rows) = bounded(BUFFERED_ROWS);
-        if context.subtask() == 0 {
-            let mut queries = Queries::new(&url)?;
-            std::thread::Builder::new().name("tidegate-scan".into()).spawn(move || {
-                let ended = queries.run(&format!("read '{table}'"), &query, &[], &mut |row| {
-                    sender.send(Ok(row.to_owned())).is_ok()
-                });
-                ended.or_else(|error| sender.send(Err(error)))
+        let is_first = context.subtask() == 0;
+        let rows =
+            ReaderThread::start("tidegate-scan", BUFFERED_ROWS, context.waker(), move |outlet| {
+                if !is_first {
+                    return Ok(());
+                }
+                let mut send = |row: &str| outlet.send(row.to_owned()).is_ok();
+                Queries::new(&url)?.run(&format!("read '{table}'"), &query, &[], &mut send)
             })?;
-        }
         Ok(Reader { rows, table: self.table.clone(), count: 0 })
     }
 }
 
 /// Takes the rows from the thread that runs the query.
 pub struct Reader {
-    rows: Receiver<Result<String>>,
+    rows: ReaderThread<String>,
     table: String,
     count: u64,
 }
@@ -55,11 +56,11 @@ impl SourceReader for Reader {
 
     fn poll<C: Collector<TableRow>>(&mut self, budget: usize, out: &mut C) -> Result<Poll> {
         for read in 0..budget {
-            let json = match self.rows.try_recv() {
-                Ok(json) => json.map_err(Error::without_record)?,
-                Err(_) if read > 0 => return Ok(Poll::Read(read)),
-                Err(TryRecvError::Empty) => return Ok(Poll::Wait(POLL_INTERVAL)),
-                Err(TryRecvError::Disconnected) => return Ok(Poll::End),
+            let json = match self.rows.poll().map_err(Error::without_record)? {
+                Received::Item(json) => json,
+                _ if read > 0 => return Ok(Poll::Read(read)),
+                Received::Pending => return Ok(Poll::Wait(MAX_IDLE_WAIT)),
+                Received::End => return Ok(Poll::End),
             };
             self.count += 1;
             out.collect(Timestamp::MIN, parse(&json, &self.table)?)?;

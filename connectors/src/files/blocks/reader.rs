@@ -5,7 +5,7 @@ use super::thread::{self, Event, Fetched};
 use crate::format::blocks::{BlockFormat, Parsed};
 use crate::format::{Decoded, RETRY_DELAY};
 use crate::kit::dead_letters::BadRecords;
-use crossbeam_channel::{Receiver, TryRecvError};
+use crate::kit::reader_thread::{ReaderThread, Received};
 use std::collections::VecDeque;
 use std::time::Duration;
 use tidegate_engine::build::OpenContext;
@@ -22,7 +22,7 @@ pub struct BlockReader<F: BlockFormat> {
     format: F,
     /// The unfinished files. The first one is being read.
     splits: VecDeque<Split>,
-    events: Receiver<Event<F::Header>>,
+    events: ReaderThread<Event<F::Header>>,
     current: Option<Fetched<F::Header>>,
     bad: BadRecords,
     tap: RecordTap,
@@ -67,12 +67,10 @@ impl<F: BlockFormat> BlockReader<F> {
         };
 
         self.origin.leave();
-        self.current = match self.events.try_recv() {
-            Ok(event) => event?,
-            Err(TryRecvError::Empty) => return Ok(Step::Pause(Poll::Wait(RETRY_DELAY))),
-            Err(TryRecvError::Disconnected) => {
-                return Err(Error::internal("the reading thread is gone"));
-            }
+        self.current = match self.events.poll()? {
+            Received::Item(event) => event,
+            Received::Pending => return Ok(Step::Pause(Poll::Wait(RETRY_DELAY))),
+            Received::End => return Ok(Step::Pause(Poll::End)),
         };
 
         let file = split.path().display().to_string();

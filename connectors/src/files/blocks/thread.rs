@@ -3,10 +3,10 @@
 use super::Split;
 use crate::files::source::plan::{is_access_error, unreadable};
 use crate::format::blocks::{Block, BlockFormat};
-use crossbeam_channel::{Receiver, bounded};
+use crate::kit::reader_thread::{Outlet, ReaderThread};
 use std::io::{self, BufRead, BufReader, Seek, SeekFrom};
 use std::sync::Arc;
-use tidegate_engine::error::{Error, Result};
+use tidegate_engine::error::Result;
 use tidegate_engine::waker::Waker;
 
 const BUFFER_BYTES: usize = 128 << 10;
@@ -22,24 +22,23 @@ pub(super) struct Fetched<H> {
 }
 
 /// A block, or `None` at the end of a file.
-pub(super) type Event<H> = Result<Option<Fetched<H>>>;
+pub(super) type Event<H> = Option<Fetched<H>>;
 
-/// Reads these files in order. The thread ends when the receiver is dropped.
+/// Reads these files in order.
 pub(super) fn start<F: BlockFormat>(
     splits: Vec<Split>,
     waker: Waker,
-) -> Result<Receiver<Event<F::Header>>> {
-    let (sender, events) = bounded(MAX_QUEUED_BLOCKS);
-    let send = move |event| sender.send(event).inspect(|()| waker.wake()).is_ok();
-    let run = move || splits.iter().all(|split| send(read::<F>(split, &send).map(|()| None)));
-
-    std::thread::Builder::new().name("tidegate-blocks".into()).spawn(run).map_err(|error| {
-        Error::external(format_args!("could not start a thread to read files: {error}"))
-    })?;
-    Ok(events)
+) -> Result<ReaderThread<Event<F::Header>>> {
+    ReaderThread::start("tidegate-blocks", MAX_QUEUED_BLOCKS, waker, move |outlet| {
+        for split in &splits {
+            read::<F>(split, &outlet)?;
+            outlet.send(None)?;
+        }
+        Ok(())
+    })
 }
 
-fn read<F: BlockFormat>(split: &Split, send: impl Fn(Event<F::Header>) -> bool) -> Result {
+fn read<F: BlockFormat>(split: &Split, outlet: &Outlet<Event<F::Header>>) -> Result {
     let mut start = 0;
     let mut read_blocks = || {
         let file = split.open()?;
@@ -62,7 +61,7 @@ fn read<F: BlockFormat>(split: &Split, send: impl Fn(Event<F::Header>) -> bool) 
         while !input.fill_buf()?.is_empty() {
             let block = F::read_block(&header, &mut input)?;
             let end = input.stream_position()?;
-            if !send(Ok(Some(Fetched { header: header.clone(), block, start, end }))) {
+            if outlet.send(Some(Fetched { header: header.clone(), block, start, end })).is_err() {
                 break;
             }
             start = end;

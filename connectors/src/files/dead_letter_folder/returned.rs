@@ -2,18 +2,18 @@
 
 use super::marks::{Marks, Refused, id_of};
 use super::stored::{Again, take_again};
-use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded, unbounded};
+use crate::kit::reader_thread::{Outlet, ReaderThread, Received};
+use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, unbounded};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::io::BufRead;
 use std::marker::PhantomData;
 use std::path::PathBuf;
-use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::channel::{Record, Signal};
 use tidegate_engine::checkpoint::{CheckpointId, StateVisitor};
-use tidegate_engine::error::{Error, OriginMark, Result, catch};
+use tidegate_engine::error::{Error, OriginMark, Result};
 use tidegate_engine::operator::{Operator, Progress};
 use tidegate_engine::origin::RecordOrigin;
 use tidegate_engine::stage::Collector;
@@ -55,7 +55,6 @@ struct Chunk<T> {
 enum Event<T> {
     Letters(Chunk<T>),
     End,
-    Failed(Error),
 }
 
 /// Forwards records and adds marked letters, which only the first subtask reads.
@@ -115,11 +114,10 @@ impl<T: Record> Returned<T> {
             return Ok(true);
         };
         if self.chunk.letters.is_empty() {
-            match reader.events.try_recv() {
-                Ok(Event::Letters(chunk)) => self.chunk = chunk,
-                Ok(Event::End) => return Ok(true),
-                Ok(Event::Failed(error)) => return Err(error),
-                Err(_) => return Ok(false),
+            match reader.events.poll()? {
+                Received::Item(Event::Letters(chunk)) => self.chunk = chunk,
+                Received::Item(Event::End) | Received::End => return Ok(true),
+                Received::Pending => return Ok(false),
             }
         }
 
@@ -208,7 +206,7 @@ impl<T: Record> Operator<T> for Returned<T> {
     fn awaits(&self) -> bool {
         // The thread wakes the subtask once for events that arrive together, so the next turn must take the others.
         let is_drained =
-            |reader: &Reader<T>| reader.events.is_empty() && self.chunk.letters.is_empty();
+            |reader: &Reader<T>| reader.events.queued() == 0 && self.chunk.letters.is_empty();
         self.is_ending && self.reader.as_ref().is_some_and(is_drained)
     }
 
@@ -218,7 +216,7 @@ impl<T: Record> Operator<T> for Returned<T> {
         }
 
         let reader = self.reader.as_ref()?;
-        let has_more = !self.chunk.letters.is_empty() || !reader.events.is_empty();
+        let has_more = !self.chunk.letters.is_empty() || reader.events.queued() > 0;
         (has_more && !self.is_ending).then_some(Timestamp::MIN)
     }
 
@@ -260,63 +258,38 @@ impl<T: Record> Operator<T> for Returned<T> {
 
 /// A thread that reads marked letters, as files may block.
 struct Reader<T> {
-    events: Receiver<Event<T>>,
-    orders: Option<Sender<Order>>,
-    thread: Option<JoinHandle<()>>,
+    /// Declared first, so that it is closed before the thread is joined. The thread still handles the orders that it has.
+    orders: Sender<Order>,
+    events: ReaderThread<Event<T>>,
 }
 
 impl<T: Record> Reader<T> {
     fn start(marks: Marks, waker: Waker) -> Result<Self> {
-        let (orders, orders_out) = unbounded();
-        let (events_in, events) = bounded(2);
+        let (orders, received) = unbounded();
+        let read = move |outlet| Reading { marks, outlet }.run(&received);
 
-        let thread = thread::Builder::new()
-            .name("tidegate-letters".into())
-            .spawn(move || {
-                let mut reading = Reading { marks, events: events_in, waker };
-                if let Err(error) = catch(|| reading.run(&orders_out)) {
-                    reading.report(Event::Failed(error));
-                }
-            })
-            .map_err(|error| {
-                Error::external(format_args!("can't start a thread to read dead letters: {error}"))
-            })?;
-        Ok(Reader { events, orders: Some(orders), thread: Some(thread) })
+        let mut events = ReaderThread::start("tidegate-letters", 2, waker, read)?;
+        events.join_on_drop();
+        Ok(Reader { orders, events })
     }
 }
 
 impl<T> Reader<T> {
     fn order(&self, order: Order) {
         // A thread that has ended has reported why.
-        let _ = self.orders.as_ref().map(|orders| orders.send(order));
-    }
-}
-
-impl<T> Drop for Reader<T> {
-    fn drop(&mut self) {
-        // The thread may wait for room for its next event. It still handles the orders that it has.
-        self.events = crossbeam_channel::never();
-        self.orders = None;
-        if let Some(thread) = self.thread.take()
-            && thread.join().is_err()
-        {
-            tracing::error!("the thread that reads dead letters has panicked");
-        }
+        let _ = self.orders.send(order);
     }
 }
 
 struct Reading<T> {
     marks: Marks,
-    events: Sender<Event<T>>,
-    waker: Waker,
+    outlet: Outlet<Event<T>>,
 }
 
 impl<T: Record> Reading<T> {
-    /// Reports an event, and waits for room if necessary. Without a receiver, the subtask has ended.
     fn report(&mut self, event: Event<T>) {
-        if self.events.send(event).is_ok() {
-            self.waker.wake();
-        }
+        // After the end of the subtask, its last orders still count.
+        let _ = self.outlet.send(event);
     }
 
     fn run(&mut self, orders: &Receiver<Order>) -> Result {

@@ -8,14 +8,14 @@ use crate::files::source::plan::Split;
 use crate::files::source::text::form::Form;
 use crate::format::columns::trees::{entries_at, is_tuple};
 use crate::kit::dead_letters::BadRecords;
+use crate::kit::reader_thread::{ReaderThread, Received};
 use crate::mapping::misfit::{Cause, Misfit};
 use crate::mapping::tree::Tree;
 use arrow_array::Array;
-use crossbeam_channel::{Receiver, Sender, TryRecvError, bounded};
 use serde::de::DeserializeOwned;
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::marker::PhantomData;
+use std::path::Path;
 use std::time::Duration;
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::error::{Error, Result};
@@ -37,8 +37,7 @@ pub struct ParquetReader<T> {
     /// The hashes of all names, if files are followed.
     names: Option<Vec<u64>>,
     backlog: Backlog,
-    events: Receiver<Result<Event>>,
-    _alive: Sender<Infallible>,
+    events: ReaderThread<Event>,
     /// A batch, and its next row.
     current: Option<(Fetched, usize)>,
     bad: BadRecords,
@@ -57,11 +56,12 @@ impl<T: DeserializeOwned> ParquetReader<T> {
         bad: BadRecords,
         context: &OpenContext<'_>,
     ) -> Result<Self> {
-        let (sender, events) = bounded(MAX_QUEUED_EVENTS);
-        let (_alive, dropped) = bounded(0);
         let names = listing.as_ref().map(Listing::seen);
-        Thread { project: Projection::of::<T>, events: sender, dropped, waker: context.waker() }
-            .start(splits.clone(), listing)?;
+        let unread = splits.clone();
+        let project: fn(&[&str], &Path) -> Projection = Projection::of::<T>;
+        let read = move |outlet| Thread { project, outlet }.run(unread, listing);
+        let events =
+            ReaderThread::start("tidegate-parquet", MAX_QUEUED_EVENTS, context.waker(), read)?;
 
         let mut backlog = Backlog::default();
         splits.iter().for_each(|split| backlog.add(split));
@@ -74,7 +74,6 @@ impl<T: DeserializeOwned> ParquetReader<T> {
             splits: splits.into(),
             names,
             events,
-            _alive,
             current: None,
             bad,
             tap: context.record_tap(),
@@ -194,13 +193,10 @@ impl<T: DeserializeOwned + 'static> SourceReader for ParquetReader<T> {
             }
 
             self.origin.leave();
-            match self.events.try_recv() {
-                Ok(event) => self.handle(event?),
-                Err(_) if self.splits.is_empty() && self.names.is_none() => return Ok(Poll::End),
-                Err(TryRecvError::Empty) => return Ok(Poll::Wait(MAX_IDLE_WAIT)),
-                Err(TryRecvError::Disconnected) => {
-                    return Err(Error::internal("the reading thread is gone"));
-                }
+            match self.events.poll()? {
+                Received::Item(event) => self.handle(event),
+                Received::Pending => return Ok(Poll::Wait(MAX_IDLE_WAIT)),
+                Received::End => return Ok(Poll::End),
             }
         }
     }

@@ -3,25 +3,21 @@
 use super::chunks::Chunks;
 use super::projection::Projection;
 use super::source::pin_size;
-use crate::kit::late_type::LateType;
-
 use crate::files::source::listing::Listing;
 use crate::files::source::plan::{Split, unreadable};
 use crate::files::source::source_file::SourceFile;
+use crate::kit::reader_thread::Outlet;
 use arrow_array::StructArray;
 use arrow_schema::{DataType, Schema, TimeUnit};
-use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
 use parquet::arrow::ProjectionMask;
 use parquet::arrow::arrow_reader::{
     ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReaderBuilder,
 };
 use parquet::basic::Type;
 use parquet::file::reader::Length;
-use std::convert::Infallible;
 use std::path::Path;
 use std::sync::Arc;
 use tidegate_engine::error::{Error, Result, catch};
-use tidegate_engine::waker::Waker;
 
 /// The limits of the rows that are decoded together.
 const BATCH_ROWS: i64 = 2048;
@@ -45,36 +41,16 @@ pub(super) enum Event {
 
 pub(super) struct Thread {
     pub project: fn(&[&str], &Path) -> Projection,
-    pub events: Sender<Result<Event>>,
-    /// Disconnects when the reader is dropped.
-    pub dropped: Receiver<Infallible>,
-    pub waker: Waker,
+    pub outlet: Outlet<Event>,
 }
 
 impl Thread {
-    pub fn start(self, splits: Vec<Split>, listing: Option<Listing>) -> Result {
-        let late_type = LateType::current();
-        let run = move || {
-            late_type.during(|| self.run(splits, listing)).or_else(|error| self.send(Err(error)))
-        };
-        let spawned = std::thread::Builder::new().name("tidegate-parquet".into()).spawn(run);
-        spawned.map(drop).map_err(|error| {
-            Error::external(format_args!("could not start a thread to read files: {error}"))
-        })
-    }
-
-    fn send(&self, event: Result<Event>) -> Result {
-        self.events.send(event).map_err(|_| Error::cancelled("the subtask has ended"))?;
-        self.waker.wake();
-        Ok(())
-    }
-
-    fn run(&self, mut splits: Vec<Split>, mut listing: Option<Listing>) -> Result {
+    pub fn run(&self, mut splits: Vec<Split>, mut listing: Option<Listing>) -> Result {
         let mut is_behind = true;
         loop {
             for split in &splits {
                 self.read(split)?;
-                self.send(Ok(Event::EndOfSplit))?;
+                self.outlet.send(Event::EndOfSplit)?;
             }
 
             let Some(listing) = &mut listing else {
@@ -84,11 +60,11 @@ impl Thread {
             splits.iter_mut().try_for_each(|file| pin_size(file).map(drop))?;
 
             if !splits.is_empty() {
-                self.send(Ok(Event::Found(splits.clone())))?;
+                self.outlet.send(Event::Found(splits.clone()))?;
             } else if std::mem::take(&mut is_behind) {
-                self.send(Ok(Event::CaughtUp))?;
-            } else if self.dropped.recv_timeout(listing.every) != Err(RecvTimeoutError::Timeout) {
-                return Ok(());
+                self.outlet.send(Event::CaughtUp)?;
+            } else {
+                self.outlet.pause(listing.every)?;
             }
         }
     }
@@ -149,11 +125,11 @@ impl Thread {
                 let batch = batch.map_err(Error::user)?;
                 let first = next;
                 next += batch.num_rows() as u64;
-                self.send(Ok(Event::Rows(Fetched {
+                self.outlet.send(Event::Rows(Fetched {
                     rows: batch.into(),
                     projection: projection.clone(),
                     first,
-                })))?;
+                }))?;
             }
             if next != rows.end {
                 return Err(Error::user(format_args!(

@@ -10,13 +10,13 @@ use super::read_options::ReadOptions;
 use super::text::form::Form;
 use super::text::line_end::LineEnd;
 use crate::files::identity::Identity;
-use crossbeam_channel::{Receiver, RecvTimeoutError, Select, Sender, TryRecvError, bounded};
+use crate::kit::reader_thread::{Outlet, ReaderThread, Received};
+use crossbeam_channel::{Receiver, Sender, bounded};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed, Ordering::SeqCst};
-use std::thread::{self, JoinHandle};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
-use tidegate_engine::error::{Error, Result};
+use tidegate_engine::error::Result;
 use tidegate_engine::waker::Waker;
 
 /// The most events that wait for the subtask.
@@ -109,8 +109,6 @@ pub(crate) enum Event {
     Forgotten(usize),
     /// All followed files are read to their present ends, for the first time.
     CaughtUp,
-    Failed(Error),
-    End,
 }
 
 /// The progress of a subtask in the bytes of its files. Clones count together.
@@ -165,12 +163,8 @@ pub(crate) fn is_stream(path: &Path) -> bool {
 
 /// A subtask's handle to its reading thread. Dropping the handle stops the thread.
 pub(crate) struct Fetcher {
-    events: Option<Receiver<Event>>,
-    emptied: Option<Sender<Vec<u8>>>,
-    is_awaited: Arc<AtomicBool>,
-    thread: Option<JoinHandle<()>>,
-    /// `true` if dropping the handle waits for the thread: reads of regular files don't block for long.
-    joins: bool,
+    thread: ReaderThread<Event>,
+    emptied: Sender<Vec<u8>>,
     extent: Extent,
 }
 
@@ -178,56 +172,25 @@ impl Fetcher {
     /// Starts the thread.
     pub(crate) fn start(work: Work, waker: Waker) -> Result<Self> {
         let mut followed = work.follow.iter().flat_map(|follow| &follow.inputs.paths);
+        // Reads of regular files don't block for long.
         let joins = work.listing.is_none()
             && work.splits.iter().all(|split| split.path.is_file())
             && followed.all(|path| !is_stream(path) && !pattern::is_pattern(path));
 
-        let (events_in, events) = bounded(MAX_QUEUED_EVENTS);
-        let (emptied, emptied_out) = bounded(MAX_QUEUED_EVENTS + 2);
-        let is_awaited = Arc::new(AtomicBool::new(false));
+        let (emptied, spares) = bounded(MAX_QUEUED_EVENTS + 2);
         let extent = Extent::new(&work);
-        let thread = Thread {
-            read: extent.read.clone(),
-            arrived: extent.arrived.clone(),
-            events: events_in,
-            emptied: emptied_out,
-            is_awaited: is_awaited.clone(),
-            waker,
-        };
+        let Extent { read, arrived, .. } = extent.clone();
+        let run = move |outlet| Thread { arrived, read, outlet, spares }.run(work);
 
-        let spawned = thread::Builder::new()
-            .name("tidegate-read".into())
-            .spawn(move || thread.run(work))
-            .map_err(|error| {
-                Error::external(format_args!("can't start a thread to read files: {error}"))
-            })?;
-
-        Ok(Fetcher {
-            events: Some(events),
-            emptied: Some(emptied),
-            is_awaited,
-            thread: Some(spawned),
-            joins,
-            extent,
-        })
+        let mut thread = ReaderThread::start("tidegate-read", MAX_QUEUED_EVENTS, waker, run)?;
+        if joins {
+            thread.join_on_drop();
+        }
+        Ok(Fetcher { thread, emptied, extent })
     }
 
-    /// Returns the next event. `None` means that the waker will be called.
-    pub(crate) fn next(&self) -> Result<Option<Event>> {
-        let Some(events) = &self.events else {
-            return Ok(Some(Event::End));
-        };
-        if let Ok(event) = events.try_recv() {
-            return Ok(Some(event));
-        }
-
-        self.is_awaited.store(true, SeqCst);
-        // Try again: the thread may have sent an event just before it could see the flag.
-        match events.try_recv() {
-            Ok(event) => Ok(Some(event)),
-            Err(TryRecvError::Empty) => Ok(None),
-            Err(TryRecvError::Disconnected) => Err(Error::internal("the reading thread is gone")),
-        }
+    pub(crate) fn poll(&self) -> Result<Received<Event>> {
+        self.thread.poll()
     }
 
     /// Returns the thread's progress in its files.
@@ -237,22 +200,7 @@ impl Fetcher {
 
     /// Gives an empty buffer back to the thread.
     pub(crate) fn recycle(&self, buffer: Vec<u8>) {
-        if let Some(emptied) = &self.emptied {
-            let _ = emptied.try_send(buffer);
-        }
-    }
-}
-
-impl Drop for Fetcher {
-    fn drop(&mut self) {
-        // The thread may wait at either channel, so both must be closed before the join.
-        self.events = None;
-        self.emptied = None;
-        if let Some(thread) = self.thread.take()
-            && (self.joins || thread.is_finished())
-        {
-            let _ = thread.join();
-        }
+        let _ = self.emptied.try_send(buffer);
     }
 }
 
@@ -260,51 +208,24 @@ impl Drop for Fetcher {
 pub(crate) struct Thread {
     pub(super) arrived: Arc<AtomicU64>,
     read: Arc<AtomicU64>,
-    events: Sender<Event>,
-    emptied: Receiver<Vec<u8>>,
-    is_awaited: Arc<AtomicBool>,
-    waker: Waker,
+    pub(super) outlet: Outlet<Event>,
+    spares: Receiver<Vec<u8>>,
 }
 
-/// The subtask was dropped.
-pub(crate) struct Gone;
-
 impl Thread {
-    fn run(self, mut work: Work) {
-        let done = match (work.listing.take(), &work.follow) {
+    fn run(self, mut work: Work) -> Result {
+        match (work.listing.take(), &work.follow) {
             (Some(listing), _) => self.follow_objects(&work, listing),
             (None, Some(follow)) => Follower::new(&self, &work, follow).run(),
             (None, None) => self.read_all(&work.splits, 0, work.options),
-        };
-        let last = match done {
-            Ok(Ok(())) => Event::End,
-            Ok(Err(error)) => Event::Failed(error),
-            Err(Gone) => return,
-        };
-        let _ = self.send(last);
-    }
-
-    pub(crate) fn send(&self, event: Event) -> Result<(), Gone> {
-        self.events.send(event).map_err(|_| Gone)?;
-        // `next` sets the flag before it looks again, so one of the two threads notices the other.
-        if self.is_awaited.swap(false, SeqCst) {
-            self.waker.wake();
         }
-        Ok(())
-    }
-
-    /// Waits until an event can be sent without blocking. Returns `false` if that takes longer.
-    pub(super) fn has_room_within(&self, time: Duration) -> bool {
-        let mut select = Select::new();
-        select.send(&self.events);
-        select.ready_timeout(time).is_ok()
     }
 
     fn spare(&self) -> Vec<u8> {
-        self.emptied.try_recv().unwrap_or_default()
+        self.spares.try_recv().unwrap_or_default()
     }
 
-    fn follow_objects(&self, work: &Work, mut listing: Listing) -> Result<Result, Gone> {
+    fn follow_objects(&self, work: &Work, mut listing: Listing) -> Result {
         // Objects don't grow.
         let options = ReadOptions { is_followed: false, ..work.options };
         let mut splits = work.splits.clone();
@@ -312,15 +233,12 @@ impl Thread {
         let mut is_behind = true;
 
         loop {
-            let read = self.read_all(&splits, number, options)?;
+            self.read_all(&splits, number, options)?;
             number += splits.len();
-            splits = match read.and_then(|()| listing.find_new()) {
-                Ok(found) => found,
-                Err(error) => return Ok(Err(error)),
-            };
+            splits = listing.find_new()?;
 
             for (number, split) in (number..).zip(&splits) {
-                self.send(Event::Found(number, split.clone()))?;
+                self.outlet.send(Event::Found(number, split.clone()))?;
             }
             if splits.is_empty() {
                 self.pause(listing.every, &mut is_behind)?;
@@ -329,37 +247,24 @@ impl Thread {
     }
 
     /// Reads splits whose numbers begin at `first`.
-    fn read_all(
-        &self,
-        splits: &[Split],
-        first: usize,
-        options: ReadOptions,
-    ) -> Result<Result, Gone> {
+    fn read_all(&self, splits: &[Split], first: usize, options: ReadOptions) -> Result {
         let mut finished_bytes = 0;
         for (number, split) in (first..).zip(splits) {
             let begin = split.range.map_or(0, |range| range.0);
             let size = split.size().unwrap_or(0);
-            let mut file = match self.open(split, number, options)? {
-                Ok(file) => file,
-                Err(error) => return Ok(Err(error)),
-            };
+            let mut file = self.open(split, number, options)?;
 
-            loop {
-                match self.drain_some(&mut file, true)? {
-                    Ok(true) => {
-                        // The thread may read beyond the end of a range, and the file may have grown.
-                        let read = file.position().saturating_sub(begin).min(size);
-                        self.read.store(finished_bytes + read, Relaxed);
-                    }
-                    Ok(false) => break,
-                    Err(error) => return Ok(Err(error)),
-                }
+            while let Some(piece) = self.next_piece(&mut file, true)? {
+                self.outlet.send(piece)?;
+                // The thread may read beyond the end of a range, and the file may have grown.
+                let read = file.position().saturating_sub(begin).min(size);
+                self.read.store(finished_bytes + read, Relaxed);
             }
 
             finished_bytes += size;
-            self.send(Event::Forgotten(number))?;
+            self.outlet.send(Event::Forgotten(number))?;
         }
-        Ok(Ok(()))
+        Ok(())
     }
 
     /// Opens a split at the position that an earlier attempt reached.
@@ -368,35 +273,13 @@ impl Thread {
         split: &Split,
         number: usize,
         options: ReadOptions,
-    ) -> Result<Result<OpenFile>, Gone> {
-        let mut file = match OpenFile::open(split, number, options) {
-            Ok(file) => file,
-            Err(error) => return Ok(Err(error)),
-        };
-
-        loop {
-            match file.skip_some() {
-                Ok(true) if self.is_abandoned() => return Err(Gone),
-                Ok(true) => {}
-                Ok(false) => return Ok(Ok(file)),
-                Err(error) => return Ok(Err(error)),
-            }
+    ) -> Result<OpenFile> {
+        let mut file = OpenFile::open(split, number, options)?;
+        while file.skip_some()? {
+            // The subtask may end before a compressed file has reached its position.
+            self.outlet.pause(Duration::ZERO)?;
         }
-    }
-
-    /// Returns `true` if the subtask was dropped, which closes the channel of empty buffers.
-    fn is_abandoned(&self) -> bool {
-        // This may drop a spare buffer, which costs only an allocation.
-        matches!(self.emptied.try_recv(), Err(TryRecvError::Disconnected))
-    }
-
-    /// Hands over the next piece of a file. Returns `false` if there is none now.
-    fn drain_some(&self, file: &mut OpenFile, complete: bool) -> Result<Result<bool>, Gone> {
-        match self.next_piece(file, complete) {
-            Ok(Some(piece)) => self.send(piece).map(|()| Ok(true)),
-            Ok(None) => Ok(Ok(false)),
-            Err(error) => Ok(Err(error)),
-        }
+        Ok(file)
     }
 
     /// Returns the next piece of a file; `None` if there is none now.
@@ -408,20 +291,14 @@ impl Thread {
         })
     }
 
-    /// Waits for new input, and reports the first time that it does. Fails immediately if the subtask is dropped, which closes
-    /// the channel of empty buffers.
-    pub(crate) fn pause(&self, pause: Duration, is_behind: &mut bool) -> Result<(), Gone> {
+    /// Waits for new input, and reports the first time that it does. Fails immediately if the subtask is dropped.
+    pub(crate) fn pause(&self, pause: Duration, is_behind: &mut bool) -> Result {
         if std::mem::take(is_behind) {
-            self.send(Event::CaughtUp)?;
+            self.outlet.send(Event::CaughtUp)?;
         }
 
-        let until = std::time::Instant::now() + pause;
-        loop {
-            match self.emptied.recv_deadline(until) {
-                Ok(_) => {}
-                Err(RecvTimeoutError::Timeout) => return Ok(()),
-                Err(RecvTimeoutError::Disconnected) => return Err(Gone),
-            }
-        }
+        // A quiet source needs no spare buffers.
+        self.spares.try_iter().for_each(drop);
+        self.outlet.pause(pause)
     }
 }

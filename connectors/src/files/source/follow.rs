@@ -8,7 +8,7 @@ mod returns;
 mod rotation;
 mod search;
 
-use super::fetch::{Event, Gone, Thread, Work};
+use super::fetch::{Event, Thread, Work};
 use super::open_file::OpenFile;
 use super::plan::{Inputs, Split};
 use super::read_options::ReadOptions;
@@ -103,28 +103,10 @@ pub(super) fn is_mine(first_record: u64, (subtask, parallelism): (u32, u32)) -> 
 
 /// Waits until the subtask has room. A slow one takes minutes for a block, and its backlog grows meanwhile.
 fn count_growth_while_waiting(thread: &Thread, path: &Path, length: &mut u64) {
-    while !thread.has_room_within(GROWTH_INTERVAL) {
+    while !thread.outlet.has_room_within(GROWTH_INTERVAL) {
         let growth = path.metadata().map_or(0, |file| file.len().saturating_sub(*length));
         thread.arrived.fetch_add(growth, Relaxed);
         *length += growth;
-    }
-}
-
-/// The reason to stop following.
-pub(super) enum Stop {
-    Gone,
-    Error(Error),
-}
-
-impl From<Gone> for Stop {
-    fn from(_: Gone) -> Self {
-        Stop::Gone
-    }
-}
-
-impl From<Error> for Stop {
-    fn from(error: Error) -> Self {
-        Stop::Error(error)
     }
 }
 
@@ -160,18 +142,14 @@ impl<'a> Follower<'a> {
     }
 
     /// Follows the files until the subtask is dropped or an error occurs.
-    pub(super) fn run(mut self) -> Result<Result, Gone> {
+    pub(super) fn run(mut self) -> Result {
         let mut is_behind = true;
         loop {
-            match self.round(&mut is_behind) {
-                Ok(()) => {}
-                Err(Stop::Gone) => return Err(Gone),
-                Err(Stop::Error(error)) => return Ok(Err(error)),
-            }
+            self.round(&mut is_behind)?;
         }
     }
 
-    fn round(&mut self, is_behind: &mut bool) -> Result<(), Stop> {
+    fn round(&mut self, is_behind: &mut bool) -> Result {
         self.scan()?;
         let unread: u64 = self.known.values_mut().map(Followed::unread_bytes).sum();
         self.thread.arrived.store(self.sent_bytes + unread, Relaxed);
@@ -184,20 +162,20 @@ impl<'a> Follower<'a> {
     }
 
     /// Adds an unknown file.
-    fn begin(&mut self, found: &Arrival) -> Result<(), Stop> {
+    fn begin(&mut self, found: &Arrival) -> Result {
         let mut split = Split::new(found.path.clone(), None);
         split.identity = Some(found.identity);
         split.line_end = found.line_end;
 
         // The subtask must know the split before its first block, or a checkpoint would miss it.
-        self.thread.send(Event::Found(self.next, split.clone()))?;
+        self.thread.outlet.send(Event::Found(self.next, split.clone()))?;
         self.known.insert(self.next, Followed::new(split, Some(found)));
         self.next += 1;
         Ok(())
     }
 
     /// Reads the changed files. Returns `false` if the next scan was due before their end.
-    fn read(&mut self) -> Result<bool, Stop> {
+    fn read(&mut self) -> Result<bool> {
         let until = Instant::now() + self.follow.every;
         let mut changed: Vec<_> = self
             .known
@@ -216,7 +194,7 @@ impl<'a> Follower<'a> {
     }
 
     /// Reads a file to its present end. Returns `false` if the next scan was due before that.
-    fn read_file(&mut self, number: usize, until: Instant) -> Result<bool, Stop> {
+    fn read_file(&mut self, number: usize, until: Instant) -> Result<bool> {
         let Some(known) = self.known.get_mut(&number) else {
             return Ok(true);
         };
@@ -244,7 +222,7 @@ impl<'a> Follower<'a> {
                         self.sent_bytes += (block.end - block.start) as u64;
                     }
                     count_growth_while_waiting(self.thread, &known.split.path, &mut length);
-                    self.thread.send(piece)?;
+                    self.thread.outlet.send(piece)?;
                     known.last_change = Instant::now();
                     // A log could be rotated twice before the next scan if that had to wait for a long file.
                     if known.last_change >= until {
@@ -267,7 +245,7 @@ impl<'a> Follower<'a> {
         known.has_changed = false;
         if complete {
             known.finish();
-            self.thread.send(Event::Finished(number))?;
+            self.thread.outlet.send(Event::Finished(number))?;
         } else {
             self.keep_open(number);
         }
@@ -287,10 +265,10 @@ impl<'a> Follower<'a> {
         }
     }
 
-    pub(super) fn forget(&mut self, number: usize) -> Result<(), Stop> {
+    pub(super) fn forget(&mut self, number: usize) -> Result {
         self.known.remove(&number);
         self.open.retain(|open| *open != number);
-        Ok(self.thread.send(Event::Forgotten(number))?)
+        self.thread.outlet.send(Event::Forgotten(number))
     }
 }
 
@@ -300,8 +278,8 @@ fn open(
     known: &Followed,
     number: usize,
     options: ReadOptions,
-) -> Result<Option<OpenFile>, Stop> {
-    let opened = thread.open(&known.split, number, options)?;
+) -> Result<Option<OpenFile>> {
+    let opened = thread.open(&known.split, number, options);
     let Some(seen) = known.stamp else {
         return Ok(None);
     };

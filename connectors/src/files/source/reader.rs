@@ -10,6 +10,7 @@ use super::text::header;
 use crate::files::read_positions::ReadPositions;
 use crate::format::text::{Bad, Format, Framing};
 use crate::kit::dead_letters::BadRecords;
+use crate::kit::reader_thread::Received;
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -104,37 +105,33 @@ impl<F: Format> FileReader<F> {
             return Ok(Some(Poll::End));
         };
 
-        match fetcher.next()? {
-            None => return Ok(Some(Poll::Wait(MAX_IDLE_WAIT))),
-            Some(Event::End) => {
+        // An error names its own file; `position` must not blame the last record.
+        match fetcher.poll().inspect_err(|_| self.origin.leave())? {
+            Received::Pending => return Ok(Some(Poll::Wait(MAX_IDLE_WAIT))),
+            Received::End => {
                 self.fetcher = None;
                 if let Some(mark) = &self.mark {
                     self.bad.leave(&mark.name);
                 }
                 return Ok(Some(Poll::End));
             }
-            Some(Event::Failed(error)) => {
-                // The error names its own file; `position` must not blame the last record.
-                self.origin.leave();
-                return Err(error);
-            }
-            Some(Event::Found(number, split)) => self.progress.add(number, split),
-            Some(Event::Identified(split, path, identity)) => {
+            Received::Item(Event::Found(number, split)) => self.progress.add(number, split),
+            Received::Item(Event::Identified(split, path, identity)) => {
                 self.progress.identify(split, path, identity);
             }
-            Some(Event::Finished(split)) => {
+            Received::Item(Event::Finished(split)) => {
                 self.leave(split)?;
                 self.progress.finish(split);
             }
-            Some(Event::Forgotten(split)) => {
+            Received::Item(Event::Forgotten(split)) => {
                 self.leave(split)?;
                 if self.search.is_none() {
                     self.progress.forget(split);
                 }
             }
-            Some(Event::CaughtUp) => self.has_caught_up = true,
-            Some(Event::Oversized(oversized)) => self.refuse(oversized)?,
-            Some(Event::Block(block)) => {
+            Received::Item(Event::CaughtUp) => self.has_caught_up = true,
+            Received::Item(Event::Oversized(oversized)) => self.refuse(oversized)?,
+            Received::Item(Event::Block(block)) => {
                 if self.mark.as_ref().is_none_or(|mark| !Arc::ptr_eq(mark, &block.mark)) {
                     self.enter(&block.mark);
                     self.framing = header::framing(&block.mark.header, self.options);

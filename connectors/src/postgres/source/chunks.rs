@@ -7,15 +7,15 @@ use super::database::Database;
 use super::key_order::KeyOrder;
 use super::rows::{Row, Shape};
 use super::values::TEXT_SETTINGS;
+use crate::kit::reader_thread::ReaderThread;
 use crate::postgres::connection::Session;
 use crate::postgres::failure::Failure;
 use crate::postgres::statements::{quote, quote_all, quote_table};
-use crossbeam_channel::{Receiver, bounded};
 use postgres::{SimpleQueryMessage, SimpleQueryRow};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
-use tidegate_engine::error::{Error, Result, catch};
+use tidegate_engine::error::Result;
 use tidegate_engine::hash::random;
 use tidegate_engine::waker::Waker;
 
@@ -75,21 +75,11 @@ pub(super) struct Request {
 
 impl Request {
     /// Starts the thread. It ends after the last chunk, or once nobody receives them.
-    pub fn start(mut self, database: &Database, waker: Waker) -> Result<Receiver<Result<Chunk>>> {
-        let (sender, chunks) = bounded(1);
-        let send = move |chunk| {
-            sender.send(chunk).map_err(|_| Error::cancelled("the snapshot has ended"))?;
-            waker.wake();
-            Ok(())
-        };
-
-        database.spawn("tidegate-snapshot", move |mut database| {
-            if let Err(error) = catch(|| self.read_all(&mut database, |chunk| send(Ok(chunk)))) {
-                // This fails only if nobody needs the chunks.
-                let _ = send(Err(error));
-            }
-        })?;
-        Ok(chunks)
+    pub fn start(mut self, database: &Database, waker: Waker) -> Result<ReaderThread<Chunk>> {
+        let mut database = database.clone();
+        ReaderThread::start("tidegate-snapshot", 1, waker, move |outlet| {
+            self.read_all(&mut database, |chunk| outlet.send(chunk))
+        })
     }
 
     fn read_all(&mut self, database: &mut Database, send: impl Fn(Chunk) -> Result) -> Result {

@@ -8,7 +8,7 @@ use super::catalog::Catalog;
 use super::chunks::{Chunk, Request};
 use super::database::Database;
 use super::rows::{Row, Shape};
-use crossbeam_channel::Receiver;
+use crate::kit::reader_thread::{ReaderThread, Received};
 use std::collections::HashMap;
 use std::sync::Arc;
 use tidegate_engine::error::Result;
@@ -34,7 +34,7 @@ pub(super) enum Marked {
 pub(super) struct Snapshot {
     pub table: usize,
     prefix: String,
-    chunks: Receiver<Result<Chunk>>,
+    chunks: ReaderThread<Chunk>,
     next: Option<Chunk>,
     /// The last transaction that has changed each key, unless a chunk has seen it.
     changed: HashMap<Vec<String>, u32>,
@@ -64,8 +64,10 @@ impl Snapshot {
 
     /// Takes the next chunk or the error of the thread.
     pub fn poll(&mut self) -> Result {
-        if self.next.is_none() {
-            self.next = self.chunks.try_recv().ok().transpose()?;
+        if self.next.is_none()
+            && let Received::Item(chunk) = self.chunks.poll()?
+        {
+            self.next = Some(chunk);
         }
         Ok(())
     }

@@ -4,7 +4,7 @@
 use super::followed::{Arrival, Followed, MAX_MISSED_SCANS, Relation, Role};
 use super::returns::Returns;
 use super::rotation::is_numbered;
-use super::{Follow, Follower, Stop, is_mine};
+use super::{Follow, Follower, is_mine};
 use crate::files::identity::{Head, Identity, Stamp};
 use crate::files::source::fetch::Event;
 use crate::files::source::pattern;
@@ -191,7 +191,7 @@ fn files_beside(log: &Path) -> impl Iterator<Item = (Arc<Path>, Stamp)> {
 
 impl Follower<'_> {
     /// Compares the present files with the known ones, and adds new ones.
-    pub(super) fn scan(&mut self) -> Result<(), Stop> {
+    pub(super) fn scan(&mut self) -> Result {
         let mut found = self.search.list(self.follow.inputs.recursive)?;
         let lost = self.find_at_home(&mut found)?;
         let restored = self.follow.restored.newest.is_some();
@@ -212,7 +212,7 @@ impl Follower<'_> {
     }
 
     /// Removes the known files that are still at their paths from `found`. Returns the known files that are not.
-    fn find_at_home(&mut self, found: &mut Found) -> Result<Vec<usize>, Stop> {
+    fn find_at_home(&mut self, found: &mut Found) -> Result<Vec<usize>> {
         let mut lost = Vec::new();
         for (&number, known) in &mut self.known {
             let path = known.split.path.clone();
@@ -224,7 +224,7 @@ impl Follower<'_> {
                 if known.identity != before
                     && let Some(identity) = known.identity
                 {
-                    self.thread.send(Event::Identified(number, path, identity))?;
+                    self.thread.outlet.send(Event::Identified(number, path, identity))?;
                 }
                 known.missed = 0;
                 continue;
@@ -243,7 +243,7 @@ impl Follower<'_> {
     }
 
     /// Reads the first bytes of the found files. Ignores files of other subtasks, and files without a record.
-    fn identify(&mut self, found: Found) -> Result<Vec<Arrival>, Stop> {
+    fn identify(&mut self, found: Found) -> Result<Vec<Arrival>> {
         let mut arrivals = Vec::new();
         let before = std::mem::take(&mut self.search.ignored);
         self.search.returns.retain(|path| found.contains_key(path));
@@ -299,7 +299,7 @@ impl Follower<'_> {
     }
 
     /// Finds the lost files among the arrivals by their bytes. Returns the other arrivals.
-    fn find_moved(&mut self, arrivals: Vec<Arrival>, lost: &[usize]) -> Result<Vec<Arrival>, Stop> {
+    fn find_moved(&mut self, arrivals: Vec<Arrival>, lost: &[usize]) -> Result<Vec<Arrival>> {
         let mut matches = Vec::new();
         let mut moving = HashSet::new();
         for (nth, arrival) in arrivals.iter().enumerate() {
@@ -351,7 +351,7 @@ impl Follower<'_> {
                 let arrival = &arrivals[nth];
                 known.move_to(arrival);
                 self.search.seen = self.search.seen.max(arrival.stamp.modified);
-                self.thread.send(Event::Identified(
+                self.thread.outlet.send(Event::Identified(
                     number,
                     arrival.path.clone(),
                     arrival.identity,
@@ -406,7 +406,7 @@ impl Follower<'_> {
     }
 
     /// Forgets files that no longer exist, and logs that were rotated long ago.
-    fn give_up(&mut self, lost: &[usize]) -> Result<(), Stop> {
+    fn give_up(&mut self, lost: &[usize]) -> Result {
         for &number in lost {
             if self.known.get_mut(&number).is_some_and(Followed::check_deleted) {
                 self.forget(number)?;
