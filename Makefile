@@ -188,7 +188,7 @@ chaos-life: setup ## Stop, resume, rescale, upgrade and kill a job in STEPS=n ra
 chaos-lakes: setup ## Kill and rescale jobs that write to a bucket, to Parquet and to Iceberg, KILLS=n times each
 	cargo build $(ALL) --example lake_rows
 	@TIDEGATE_KILLS='$(or $(KILLS),200)' TIDEGATE_CHAOS_SEED='$(SEED)' \
-	  .ci/lake with cargo test $(ALL) --test lakes -- --nocapture --quiet --test-threads 3 random_kills
+	  .ci/lake with cargo test $(ALL) --test lakes --test suite -- --nocapture --quiet --test-threads 3 random_kills iceberg::kills
 
 chaos-changes: setup ## Kill jobs that follow a changing table KILLS=n times, restart the database, upgrade a job, and compare the copies
 	cargo build $(ALL) --bins --example shop_changes

@@ -13,7 +13,7 @@ import json
 import pathlib
 import sys
 
-CRATES = ["tidegate", "tidegate_engine", "tidegate_actors", "tidegate_connectors", "tidegate_sql"]
+CRATES = ["tidegate", "tidegate_engine", "tidegate_actors", "tidegate_connectors", "tidegate_stores", "tidegate_sql"]
 # The fields of rustdoc's format that contain ids of items. A tuple of types has a name from this list, too, but no numbers.
 ID_LISTS = {"fields", "implementations", "impls", "items", "tuple", "variants"}
 # What the format calls a local crate.
@@ -132,7 +132,11 @@ def main():
     folder, output = map(pathlib.Path, sys.argv[1:])
     joined = Joined()
     for name in CRATES:
-        description = json.loads((folder / f"{name}.json").read_text())
+        path = folder / f"{name}.json"
+        # Versions up to 0.1.1 had no stores.
+        if name == "tidegate_stores" and not path.exists():
+            continue
+        description = json.loads(path.read_text())
         root = joined.add(name, description)
         if name == CRATES[0]:
             whole, first = description, root

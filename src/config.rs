@@ -23,7 +23,8 @@ mod security;
 #[cfg(test)]
 mod tests;
 mod text;
-mod values;
+#[doc(hidden)]
+pub mod values;
 mod variables;
 
 pub use errors::ConfigError;

@@ -311,6 +311,8 @@ impl StreamEnv {
     }
 
     fn graph_named(&self, name: &str) -> Result<Job, GraphError> {
+        tidegate_connectors::describe_metrics();
+
         let mut settings = self.settings.clone();
         // Channels between processes hold more records, and all processes must build the same graph.
         let has_processes = self.run.workers.is_some() || self.args.jobmanager.is_some();

@@ -6,6 +6,7 @@
 //! | a job, or a part of one | [`run`]: runs the job and returns the records that its stream emits |
 //! | that parallelism doesn't change the result | [`same_at`] |
 //! | that crashes and rescales don't change it | [`through_crashes`] |
+//! | a source, sink or lookup | `connectors`, with the feature `connector-suite` |
 //! | a job that reads or writes files | [`TempDir`] |
 //! | a job with several outputs or special settings | [`StreamEnv::with_parallelism`], and a [`Collect`] per output |
 //!
@@ -14,6 +15,8 @@
 
 mod committed;
 mod compare;
+#[cfg(feature = "connector-suite")]
+pub mod connectors;
 mod crashes;
 mod temp_dir;
 

@@ -37,6 +37,12 @@ pub use sink::FileSink;
 pub use sink::writer::FileWriter;
 pub use source::reader::FileReader;
 pub use source::{FileSource, Paths};
+use tidegate_engine::metrics::Descriptions;
+
+pub(crate) const METRICS: Descriptions = &[(
+    "listing.silence.seconds",
+    "Seconds for which a followed folder could not be listed; 0 while it can.",
+)];
 
 #[cfg(test)]
 mod tests;

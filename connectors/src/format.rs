@@ -14,6 +14,7 @@ pub(crate) mod compression;
 mod connect_json;
 #[cfg(feature = "files")]
 mod csv_row;
+pub mod fields;
 #[cfg(any(feature = "files", feature = "socket"))]
 pub(crate) mod frames;
 #[cfg(feature = "schema-registry")]
@@ -23,7 +24,7 @@ pub(crate) mod message_pack;
 #[cfg(feature = "protobuf")]
 mod protobuf;
 #[cfg(feature = "schema-registry")]
-mod registry;
+pub(crate) mod registry;
 #[cfg(test)]
 #[cfg(all(feature = "avro", feature = "msgpack", feature = "protobuf", feature = "socket"))]
 mod tests;

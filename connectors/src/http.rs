@@ -23,8 +23,15 @@ use tidegate_engine::build::OpenContext;
 use tidegate_engine::checkpoint::{StateParameters, codec};
 use tidegate_engine::error::Result;
 use tidegate_engine::hash::random;
+use tidegate_engine::metrics::Descriptions;
 use tidegate_engine::operators::AsyncSettings;
 use tidegate_engine::sink::{RecoveryContext, Sink};
+
+pub(crate) const METRICS: Descriptions = &[
+    ("http.failures", "Requests to the service that have failed."),
+    ("http.requests", "Requests to the service, with their repetitions."),
+    ("http.silence.seconds", "Seconds since the service answered last; 0 while it does."),
+];
 
 /// Default number of retries after the first attempt.
 const DEFAULT_RETRIES: u32 = 3;

@@ -34,7 +34,14 @@ use tidegate_engine::build::OpenContext;
 use tidegate_engine::change::Change;
 use tidegate_engine::checkpoint::{StateParameters, codec};
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::metrics::Descriptions;
 use tidegate_engine::sink::{RecoveryContext, Sink};
+
+pub(crate) const METRICS: Descriptions = &[
+    ("iceberg.conflicts", "Commits that were repeated because another writer came first."),
+    ("iceberg.manifests", "Manifests of the last snapshot that the subtask has committed."),
+    ("iceberg.scan.seconds", "Time that the last commit of upserts took to find the old rows."),
+];
 
 const APPEND_INTERVAL: Duration = Duration::from_secs(60);
 const UPSERT_INTERVAL: Duration = Duration::from_secs(300);

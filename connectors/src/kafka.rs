@@ -25,6 +25,23 @@ pub use sink::{
 pub use source::{
     ConsumerPreset, ConsumerRecord, Deserializer, EventTime, KafkaSource, StartingOffsets,
 };
+use tidegate_engine::metrics::Descriptions;
 #[cfg(feature = "kafka-logins")]
 pub use tokens::oidc::Oidc;
 pub use tokens::{Token, TokenProvider};
+
+pub(crate) const METRICS: Descriptions = &[
+    ("kafka.brokers.silence.seconds", "Seconds since a broker answered last; 0 while one does."),
+    ("kafka.commit.latency", "Milliseconds that a transaction took to commit."),
+    ("kafka.partition.lag", "Records of a partition that are not read yet."),
+    ("kafka.processing.latency", "Milliseconds from a record's timestamp to its reading."),
+    ("kafka.records.committed", "Records in committed transactions."),
+    ("kafka.records.consumed", "Records read from Kafka."),
+    ("kafka.records.lag", "Records of all partitions of a subtask that are not read yet."),
+    (
+        "kafka.records.lost",
+        "Records that Kafka did not take, where the delivery guarantee allows that.",
+    ),
+    ("kafka.records.per.second", "Records read from Kafka per second, over the last minute."),
+    ("kafka.transactions.committed", "Transactions that were committed."),
+];

@@ -7,13 +7,16 @@ mod budget;
 mod changes;
 mod columns;
 mod connection;
-mod deadline;
 mod epoch;
 mod failure;
+mod kinds;
+#[cfg(feature = "async")]
+mod lookup;
 mod queries;
 mod recovery;
 mod row;
 mod server;
+mod shape;
 mod siblings;
 mod source;
 mod statements;
@@ -27,8 +30,10 @@ mod trial;
 mod value;
 
 pub use changes::PostgresChangeSink;
+#[cfg(feature = "async")]
+pub use lookup::PostgresLookup;
 #[doc(hidden)]
-pub use queries::Queries;
+pub use queries::{KeyQuery, Queries};
 pub use source::{PostgresReader, PostgresSource, PostgresTables};
 
 use crate::kit::transactional::{Transactional, TransactionalWriter};
@@ -46,9 +51,23 @@ use std::time::Duration;
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::checkpoint::{StateParameters, codec};
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::metrics::Descriptions;
 use tidegate_engine::sink::{JobRun, LockContext, OutputLock, RecoveryContext, Sink};
 use tidegate_engine::sync::Mutex;
 use transactions::{Encode, Rows, Target, encode_row};
+
+pub(crate) const METRICS: Descriptions = &[
+    ("postgres.lag.bytes", "Bytes of the database's log that the source has not read."),
+    (
+        "postgres.retained.bytes",
+        "Bytes of log that the source's slot keeps on the database's disk.",
+    ),
+    ("postgres.silence.seconds", "Seconds since the database answered last; 0 while it does."),
+    (
+        "postgres.snapshot.share",
+        "Estimated share of the tables' rows that the source has read; 1 once it has all.",
+    ),
+];
 
 /// Inserts each record as a row of a PostgreSQL table. The fields of the record are the columns.
 ///

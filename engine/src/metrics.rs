@@ -25,7 +25,7 @@ mod prometheus;
 mod value;
 
 pub use group::{MetricGroup, MetricRegistry};
-pub use help::built_in_metrics;
+pub use help::{Descriptions, built_in_metrics, describe};
 pub use histogram::{Histogram, HistogramSnapshot};
 pub use job::subtask_samples;
 pub use meter::Meter;

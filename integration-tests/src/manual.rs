@@ -26,6 +26,7 @@ compile_pages! {
     following: "connectors/changes.md",
     kafka: "connectors/kafka.md",
     lakes: "connectors/lakes.md",
+    lookups: "connectors/lookups.md",
     postgres: "connectors/postgres.md",
     actor_graphs: "jobs/actor-graphs.md",
     aggregates: "jobs/aggregates.md",

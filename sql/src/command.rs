@@ -1,11 +1,11 @@
 //! The program `tidegate-sql`. It is a job's program like any other, with the text of a script as its argument.
 
 use crate::answer::{Format, Notation, Printer};
-use crate::functions::Functions;
 use crate::job::Builder;
 use crate::parse::MAX_SCRIPT_BYTES;
 use crate::problem::Problem;
-use crate::script::{Reader, Script};
+use crate::script::{Extensions, Reader, Script};
+use crate::tables::advice;
 use clap::Parser;
 use std::ffi::OsString;
 use std::io::{self, Read};
@@ -15,15 +15,7 @@ use std::process::{Command, ExitCode};
 use tidegate::actors::cluster_client::SQL_PROGRAM_MARKER;
 use tidegate::eprintln;
 use tidegate::prelude::*;
-
-/// The connectors' advice for programs in Rust, and that for a script.
-const ADVICE: [(&str, &str); 5] = [
-    ("set another policy with .on_error(OnError::Skip) or", "set"),
-    ("set .on_error(DeadLetters::file(..))", "SET 'table.exec.on-error' = 'dead-letters'"),
-    (".header(false)", "'csv.header' = 'false'"),
-    ("set .overwrite(true) to write beside it", "empty this one"),
-    ("set .overwrite(true) to replace it", "empty this one"),
-];
+use tidegate_connectors::kit::advice::set_wording;
 
 /// Runs Flink's SQL: prints the answer of a SELECT, or runs the INSERT statements of a script as one job
 #[derive(Parser)]
@@ -60,6 +52,7 @@ struct Arguments {
 pub fn main() -> ExitCode {
     // The executable must contain this text, although nothing reads it.
     std::hint::black_box(SQL_PROGRAM_MARKER);
+    set_wording(advice::in_sql);
 
     // A script that starts with a comment is no option.
     let is_script = |word: &str| word.starts_with("--") && word.contains('\n');
@@ -73,11 +66,7 @@ pub fn main() -> ExitCode {
     match run(Arguments::parse_from(&words), words) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!(
-                "error: {}",
-                ADVICE.iter().fold(error.to_string(), |text, (in_rust, in_sql)| text
-                    .replace(in_rust, in_sql))
-            );
+            eprintln!("error: {error}");
             ExitCode::FAILURE
         }
     }
@@ -89,7 +78,7 @@ fn run(arguments: Arguments, words: Vec<OsString>) -> Result {
     let text = read_script(&argument)?;
     // `main` has put a space before a comment at the start.
     let written = text.strip_prefix(' ').filter(|rest| rest.starts_with("--")).unwrap_or(&text);
-    let script = Script::read(written, Functions::built_in(), Vec::new())?;
+    let script = Script::read(written, Extensions::default())?;
 
     let is_submitted = job.jobmanager.is_some() || for_cluster;
     let has_other_processes = is_submitted || job.workers.is_some();

@@ -205,7 +205,7 @@ impl<'a> Builder<'a> {
             Node::AsOf(inputs, step) => self.joined(inputs, step),
             Node::Lookup(input, mut lookup) => {
                 let letters = self.letters_of(&mut lookup.rejects);
-                let rows = self.flow(input).operate("lookup", lookup).boxed();
+                let rows = lookup.add_to(self.flow(input));
                 self.write_letters(rows, letters)
             }
         };

@@ -24,3 +24,5 @@ mod steps;
 mod tables;
 
 pub use program::{RustFunction, Sql};
+pub use row::layout::TableRow;
+pub use tables::{Connector, DeclaredTable, OptionKind, TableOption};

@@ -1,10 +1,12 @@
 //! The options of `WITH` and `SET`, and the variables in their values.
 
 use crate::problem::{PlanResult, Position, Problem, refuse};
+use std::str::FromStr;
 use std::time::Duration;
+use tidegate::config::values;
 
-/// The names of a unit, and its size.
-type Unit = (&'static [&'static str], u64);
+/// The limit of milliseconds and bytes, with room to calculate.
+const MAX_QUANTITY: u64 = 1 << 48;
 
 /// One `'name' = 'value'`.
 #[derive(Clone)]
@@ -37,40 +39,30 @@ impl Setting {
         self.choice(&[("true", true), ("false", false)])
     }
 
+    pub fn number<T: FromStr>(&self) -> PlanResult<T> {
+        self.value.trim().parse().map_err(|_| self.invalid("a whole number from 0 on"))
+    }
+
     pub fn duration(&self) -> PlanResult<Duration> {
-        let units: [Unit; 5] = [
-            (&["", "ms", "milli", "millisecond"], 1),
-            (&["s", "sec", "second"], 1000),
-            (&["m", "min", "minute"], 60_000),
-            (&["h", "hour"], 3_600_000),
-            (&["d", "day"], 86_400_000),
-        ];
-        self.quantity(&units)
-            .map(Duration::from_millis)
+        let is_usable = |time: &Duration| {
+            time.as_millis() < MAX_QUANTITY.into() && time.subsec_nanos().is_multiple_of(1_000_000)
+        };
+        self.quantity(values::time)
+            .filter(is_usable)
             .ok_or_else(|| self.invalid("a time such as '30 s', '5 min' or '7 d'"))
     }
 
     pub fn bytes(&self) -> PlanResult<u64> {
-        let units: [Unit; 4] = [
-            (&["", "b", "byte"], 1),
-            (&["k", "kb"], 1 << 10),
-            (&["m", "mb"], 1 << 20),
-            (&["g", "gb"], 1 << 30),
-        ];
-        self.quantity(&units).ok_or_else(|| self.invalid("a size such as '128 MB'"))
+        let bytes = self.quantity(|text| text.parse().ok().or_else(|| values::bytes(text)));
+        bytes
+            .filter(|bytes| *bytes < MAX_QUANTITY)
+            .ok_or_else(|| self.invalid("a size such as '128 MB'"))
     }
 
-    /// Reads a number and one of the names of a unit.
-    fn quantity(&self, units: &[Unit]) -> Option<u64> {
+    /// Reads a number with its unit, like the settings of a cluster. Here, any unit may be in the plural.
+    fn quantity<T>(&self, parse: impl Fn(&str) -> Option<T>) -> Option<T> {
         let text = self.value.trim().to_lowercase();
-        let (number, unit) = text.split_at(
-            text.find(|character: char| !character.is_ascii_digit()).unwrap_or(text.len()),
-        );
-        let factor_of = |unit: &str| units.iter().find(|(names, _)| names.contains(&unit));
-
-        let (_, factor) =
-            factor_of(unit.trim()).or(factor_of(unit.trim().trim_end_matches('s')))?;
-        number.parse::<u64>().ok()?.checked_mul(*factor).filter(|product| *product < 1 << 48)
+        parse(&text).or_else(|| parse(text.trim_end_matches('s')))
     }
 
     /// Replaces each `${NAME}` with that variable of the environment, and returns the names.
@@ -145,4 +137,43 @@ pub fn is_listed(name: &str, list: &[&str]) -> bool {
     list.iter().any(|known| {
         known.strip_suffix('*').map_or(*known == name, |prefix| name.starts_with(prefix))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn setting(value: &str) -> Setting {
+        Setting { name: "x".to_owned(), value: value.to_owned(), position: None }
+    }
+
+    #[test]
+    fn times_and_sizes_have_the_units_of_flink_and_of_the_settings() {
+        let days = [
+            "86400000",
+            "86400000ms",
+            "86400000 milli",
+            "86400000  Milliseconds",
+            " 86400 s ",
+            "86400 secs",
+            "1440m",
+            "1440 MINUTES",
+            "24 hs",
+            "1 d",
+            "1 ds",
+            "23 h 60 min",
+        ];
+        for day in days {
+            assert_eq!(setting(day).duration().ok(), Some(Duration::from_hours(24)), "{day}");
+        }
+        for size in ["1024", "1024 byte", "1024 bytes", "1k", "1 KBs", "1 KiB"] {
+            assert_eq!(setting(size).bytes().ok(), Some(1024), "{size}");
+        }
+        for wrong in ["", "-1 m", "5 us", "999999999999999999"] {
+            assert!(
+                setting(wrong).duration().is_err() && setting(wrong).bytes().is_err(),
+                "{wrong}"
+            );
+        }
+    }
 }

@@ -8,19 +8,19 @@ mod tests;
 pub use function::RustFunction;
 
 use crate::catalog::{CatalogTable, time_column};
-use crate::functions::Functions;
 use crate::job::{Builder, ProgramTable};
 use crate::options::is_listed;
 use crate::problem::Problem;
 use crate::row::RowChange;
-use crate::script::{Reader, Script};
+use crate::script::{Extensions, Reader, Script};
 use crate::settings::OF_JOB;
 use crate::steps::Wish;
-use crate::tables::{Rows, Table};
+use crate::tables::{Connector, Rows, Table, advice};
 use records::{InBatches, KeyType, RecordType};
 use std::collections::BTreeMap;
 use tidegate::prelude::*;
 use tidegate::stream::Record;
+use tidegate_connectors::kit::advice::set_wording;
 
 /// Runs a script over the streams of a job, and returns its answer as a stream.
 ///
@@ -31,8 +31,7 @@ use tidegate::stream::Record;
 pub struct Sql<'a> {
     env: &'a StreamEnv,
     prefix: String,
-    functions: Functions,
-    tables: Vec<CatalogTable>,
+    extensions: Extensions,
     streams: BTreeMap<String, ProgramTable>,
     /// The first mistake of the program, which the last call reports.
     error: Option<Error>,
@@ -41,11 +40,11 @@ pub struct Sql<'a> {
 impl<'a> Sql<'a> {
     /// Begins a script without tables.
     pub fn new(env: &'a StreamEnv) -> Self {
+        set_wording(advice::in_rust_and_sql);
         Sql {
             env,
             prefix: String::new(),
-            functions: Functions::built_in(),
-            tables: Vec::new(),
+            extensions: Extensions::default(),
             streams: BTreeMap::new(),
             error: None,
         }
@@ -65,7 +64,7 @@ impl<'a> Sql<'a> {
     ) -> Self {
         self.attempt(|sql| {
             let record_type = RecordType::of::<T>()?;
-            sql.tables.push(CatalogTable::plain(
+            sql.extensions.tables.push(CatalogTable::plain(
                 Table::of_program(name, record_type.columns.clone(), stream.is_job_bounded()),
                 None,
             ));
@@ -90,6 +89,7 @@ impl<'a> Sql<'a> {
     pub fn event_time(self, column: &str) -> Self {
         self.attempt(|sql| {
             let table = sql
+                .extensions
                 .tables
                 .last_mut()
                 .ok_or_else(|| Error::user("call .event_time(..) after .table(..)"))?;
@@ -105,7 +105,13 @@ impl<'a> Sql<'a> {
     where
         Arguments: Record,
     {
-        self.attempt(|sql| function::register(&mut sql.functions, name, function))
+        self.attempt(|sql| function::register(&mut sql.extensions.functions, name, function))
+    }
+
+    /// Adds a connector for the script's `CREATE TABLE`. It hides any earlier one with its name.
+    pub fn connector(mut self, connector: Connector) -> Self {
+        self.extensions.connectors.insert(0, connector.into_listed());
+        self
     }
 
     fn attempt(mut self, change: impl FnOnce(&mut Self) -> Result) -> Self {
@@ -202,7 +208,7 @@ impl<'a> Sql<'a> {
 
     fn add(self, text: &str, reader: &Reader<'_>) -> Result<Option<Rows>> {
         self.error.map_or(Ok(()), Err)?;
-        let script = Script::read(text, self.functions, self.tables)?;
+        let script = Script::read(text, self.extensions)?;
         if let Some(setting) =
             script.settings.options.0.iter().find(|setting| is_listed(&setting.name, OF_JOB))
         {

@@ -9,7 +9,7 @@ use crate::problem::{PlanResult, refuse};
 use crate::settings::Settings;
 use crate::shown::script::{has_literal_secret, without_secrets};
 use crate::steps::{Planner, Query, Wish};
-use crate::tables::Table;
+use crate::tables::{CONNECTORS, Listed, Table};
 use arrow::datatypes::Fields;
 use tidegate_engine::error::catch;
 
@@ -29,9 +29,27 @@ pub enum Reader<'a> {
     Nobody(&'static str),
 }
 
+/// The names that a script may use without defining them. A program in Rust adds its own.
+pub struct Extensions {
+    pub functions: Functions,
+    pub tables: Vec<CatalogTable>,
+    pub connectors: Vec<Listed>,
+}
+
+impl Default for Extensions {
+    fn default() -> Self {
+        Extensions {
+            functions: Functions::built_in(),
+            tables: Vec::new(),
+            connectors: CONNECTORS.to_vec(),
+        }
+    }
+}
+
 /// The tables, settings and queries of a text.
 pub struct Script {
     catalog: Catalog,
+    connectors: Vec<Listed>,
     queries: Vec<(Statement, Target, Query)>,
     pub settings: Settings,
     /// The variables of the environment that its options use.
@@ -50,10 +68,12 @@ enum Target {
 }
 
 impl Script {
-    pub fn read(text: &str, functions: Functions, tables: Vec<CatalogTable>) -> PlanResult<Self> {
+    pub fn read(text: &str, extensions: Extensions) -> PlanResult<Self> {
+        let Extensions { functions, tables, connectors } = extensions;
         on_large_stack(|| {
             let mut script = Script {
                 catalog: Catalog::new(functions),
+                connectors,
                 queries: Vec::new(),
                 settings: Settings::new(Options::default())?,
                 variables: Vec::new(),
@@ -75,7 +95,7 @@ impl Script {
 
             script.warnings.append(script.catalog.warnings());
             script.settings = Settings::new(script.settings.options)?;
-            script.shown = without_secrets(text, &script.literal_secrets);
+            script.shown = without_secrets(text, &script.literal_secrets, &script.connectors);
             Ok(script)
         })
     }
@@ -96,7 +116,10 @@ impl Script {
                 if self.catalog.has(&definition.name) => {}
             Command::Table { mut definition, .. } => {
                 definition.options.iter_mut().try_for_each(|option| self.expand(option))?;
-                self.catalog.define(Table::new(&definition, &mut self.warnings)?, *definition)?;
+                self.catalog.define(
+                    Table::new(&definition, &self.connectors, &mut self.warnings)?,
+                    *definition,
+                )?;
             }
             Command::View { name, may_exist: true, .. } if self.catalog.has(&name) => {}
             Command::View { name, columns, query, .. } => {
@@ -116,7 +139,7 @@ impl Script {
     }
 
     fn expand(&mut self, option: &mut Setting) -> PlanResult {
-        if has_literal_secret(&option.name, &option.value) {
+        if has_literal_secret(&option.name, &option.value, &self.connectors) {
             self.literal_secrets.push(option.clone());
         }
         self.variables.extend(option.expand()?);

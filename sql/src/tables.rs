@@ -1,7 +1,9 @@
 //! Tables on our connectors, with the names that Flink has for their options.
 
+pub mod advice;
 mod avro_schema;
 mod connector;
+mod custom;
 mod declared;
 mod files;
 mod format;
@@ -11,13 +13,14 @@ mod kafka;
 pub mod lookup;
 mod messages;
 mod postgres;
-mod postgres_scan;
 mod print;
 mod sink;
 pub mod source;
 pub mod watermarks;
 
-pub use connector::is_secret_option;
+pub use connector::Listed;
+pub use custom::{Connector, DeclaredTable};
+pub use declared::{OptionKind, TableOption};
 
 use crate::options::{Options, Setting, is_listed};
 use crate::parse::{ColumnSource, TableDefinition};
@@ -25,16 +28,27 @@ use crate::problem::{PlanResult, Problem, refuse};
 use crate::row::{RowChange, types};
 use arrow::datatypes::{DataType, Fields};
 use connector::{
-    Abilities, CONNECTOR, CONNECTORS, Declaration, IDLE_TIMEOUT, OfProgram, Reads, TableConnector,
+    Abilities, CONNECTOR, Declaration, IDLE_TIMEOUT, OfProgram, Reads, TableConnector,
 };
-use declared::TableOption;
 use std::any::Any;
 use tidegate::prelude::*;
 
 /// The stream between any two operators of a query.
 pub type Rows = DataStream<RowChange>;
 
-/// Options of Flink that change no row, and have no counterpart here.
+/// The values of the option `connector`.
+pub const CONNECTORS: &[Listed] = &[
+    files::FILESYSTEM,
+    kafka::KAFKA,
+    kafka::UPSERT_KAFKA,
+    postgres::JDBC,
+    postgres::POSTGRES_CDC,
+    iceberg::ICEBERG,
+    print::PRINT,
+    print::BLACKHOLE,
+];
+
+/// Options of Flink that change no row. A connector ignores them unless it declares them.
 const IGNORED_OPTIONS: &[&str] = &[
     "sink.parallelism",
     "scan.parallelism",
@@ -111,12 +125,23 @@ impl Table {
         Table::of(name, columns, OfProgram { is_bounded })
     }
 
-    pub fn new(definition: &TableDefinition, warnings: &mut Vec<String>) -> PlanResult<Self> {
+    pub fn new(
+        definition: &TableDefinition,
+        connectors: &[Listed],
+        warnings: &mut Vec<String>,
+    ) -> PlanResult<Self> {
         let mut options =
             Options(definition.options.iter().cloned().map(with_present_name).collect());
+        let mut table = Table::with_columns(definition)?;
+        let choices: Vec<_> = connectors.iter().map(|listed| (listed.name, listed)).collect();
+        let listed = options.required(CONNECTOR)?.choice(&choices)?;
+
+        let declared: Vec<_> = listed.options().map(|option| option.name).collect();
         let ignored: Vec<_> = options
             .0
-            .extract_if(.., |option| is_listed(&option.name, IGNORED_OPTIONS))
+            .extract_if(.., |option| {
+                is_listed(&option.name, IGNORED_OPTIONS) && !is_listed(&option.name, &declared)
+            })
             .map(|option| option.name)
             .collect();
         if !ignored.is_empty() {
@@ -127,12 +152,9 @@ impl Table {
             ));
         }
 
-        let mut table = Table::with_columns(definition)?;
         table.idle_timeout =
             options.read(IDLE_TIMEOUT, Setting::duration)?.filter(|timeout| !timeout.is_zero());
 
-        let choices: Vec<_> = CONNECTORS.iter().map(|listed| (listed.name, listed)).collect();
-        let listed = options.required(CONNECTOR)?.choice(&choices)?;
         options.0.splice(..0, listed.options().filter_map(TableOption::default_setting));
 
         let partitions = &definition.partitions;
@@ -215,6 +237,11 @@ impl Table {
             .collect()
     }
 
+    /// Returns the columns of its records that are not in the primary key.
+    fn beside_key(&self) -> Vec<usize> {
+        self.physical().into_iter().filter(|column| !self.key.contains(column)).collect()
+    }
+
     fn abilities(&self) -> Abilities {
         self.connector.abilities(self)
     }
@@ -272,6 +299,13 @@ impl Table {
     fn unreadable(&self) -> Problem {
         Problem::new(format_args!(
             "'{}' can only be written; read the query that fills it instead",
+            self.name
+        ))
+    }
+
+    fn only_for_lookups(&self) -> Problem {
+        Problem::new(format_args!(
+            "'{0}' can only be read by its key; use JOIN {0} FOR SYSTEM_TIME AS OF PROCTIME()",
             self.name
         ))
     }

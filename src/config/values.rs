@@ -31,7 +31,7 @@ fn plain(value: &Value) -> String {
 }
 
 /// Parses a time, such as `10 s` or `1 d 12 h`; a number alone counts milliseconds.
-pub(super) fn time(text: &str) -> Option<Duration> {
+pub fn time(text: &str) -> Option<Duration> {
     if let Ok(ms) = text.parse() {
         return Some(Duration::from_millis(ms));
     }
@@ -101,10 +101,10 @@ fn suggest(value: &str, words: &[&str]) -> String {
 }
 
 /// Parses a size with a unit of Flink or Kubernetes, such as `2048m` or `2 Gi`. As in Flink, all units are powers of 1,024.
-pub(super) fn bytes(text: &str) -> Option<u64> {
+pub fn bytes(text: &str) -> Option<u64> {
     let (number, unit) = text.split_at(text.find(char::is_alphabetic)?);
     let shift = match unit.to_lowercase().as_str() {
-        "b" | "bytes" => 0,
+        "b" | "byte" | "bytes" => 0,
         "k" | "kb" | "ki" | "kib" => 10,
         "m" | "mb" | "mi" | "mib" => 20,
         "g" | "gb" | "gi" | "gib" => 30,

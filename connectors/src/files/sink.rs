@@ -6,6 +6,7 @@ use super::staged::{
     Committable, SingleFileState, StagedFile, StagedParts, commit_part_files, wrong_output_kind,
 };
 use crate::format::text::Encode;
+use crate::kit::advice::{REPLACE_OUTPUT, WRITE_BESIDE};
 use crate::kit::buffered_writer::BufferedWriter;
 use crate::kit::failpoints::failpoint;
 use crate::kit::writer_thread::WriterThread;
@@ -303,7 +304,7 @@ impl<E> FileSink<E> {
             } else if !self.overwrite && name != FOLDER_LOCK {
                 return Err(Error::user(format_args!(
                     "{path} contains '{name}', which is not a part file of an earlier run; \
-                     name another folder, or set .overwrite(true) to write beside it"
+                     name another folder, or {WRITE_BESIDE}"
                 )));
             }
         }
@@ -324,7 +325,7 @@ impl<E> FileSink<E> {
             if is_checkpointed(&name) && !self.overwrite {
                 return Err(Error::user(format_args!(
                     "{path} has output that the checkpoints of an earlier run have committed, such as '{name}': continue that \
-                     run with --restore, name another folder, or set .overwrite(true) to replace it"
+                     run with --restore, name another folder, or {REPLACE_OUTPUT}"
                 )));
             }
             if self.keeps_output {

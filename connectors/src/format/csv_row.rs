@@ -2,6 +2,7 @@
 
 use super::{Decoded, Decoder, Encoder, FormatContext, Message};
 use crate::format::text::{Bad, Csv, CsvOut, Encode, Format};
+use crate::kit::advice::CSV_COLUMNS;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tidegate_engine::error::{Error, Result};
@@ -103,7 +104,7 @@ impl<T: DeserializeOwned + 'static> Decoder for CsvRow<T> {
             }
             Err(Bad::Record(reason)) => Decoded::Invalid(reason),
             Err(Bad::File(reason)) => Decoded::Failed(Error::user(format_args!(
-                "invalid columns in CsvRow::new(..): {reason}"
+                "invalid columns in {CSV_COLUMNS}: {reason}"
             ))),
         }
     }
@@ -139,7 +140,7 @@ impl<T: Serialize + 'static> Encoder<T> for CsvRow<T> {
                     && fields != columns
                 {
                     return Err(format!(
-                        "it has the fields {fields}, and CsvRow::new(..) the columns {columns}"
+                        "it has the fields {fields}, and {CSV_COLUMNS} the columns {columns}"
                     ));
                 }
                 self.writer.insert(writer)

@@ -5,6 +5,7 @@ pub(crate) mod file;
 mod tree;
 
 use super::{Decoded, Decoder, Encoder, Message};
+use crate::kit::advice::ONE_MESSAGE_PACK;
 use crate::mapping::misfit::Misfit;
 use crate::mapping::watch::Notes;
 use rmp_serde::decode::{Error, ReadRefReader};
@@ -15,7 +16,10 @@ use std::marker::PhantomData;
 /// The deepest nesting of a message. More could overflow the stack.
 const MAX_DEPTH: usize = 64;
 
-const HAS_REST: &str = "bytes follow the end of the record; only FileSource::message_pack(..) reads records without lengths";
+#[cold]
+fn has_rest() -> String {
+    format!("bytes follow the end of the record; {ONE_MESSAGE_PACK}")
+}
 
 /// Reads and writes MessagePack. Structs are written as maps, and read from maps or arrays.
 ///
@@ -85,6 +89,6 @@ fn read_whole<'a, T>(
     // The library shows the end only by failing to read the next byte.
     match bool::deserialize(&mut input) {
         Err(Error::InvalidMarkerRead(_)) => Ok(value),
-        _ => Err(Error::Syntax(HAS_REST.to_owned())),
+        _ => Err(Error::Syntax(has_rest())),
     }
 }

@@ -24,6 +24,12 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use tidegate_engine::metrics::Descriptions;
+
+pub(crate) const METRICS: Descriptions = &[(
+    "registry.silence.seconds",
+    "Seconds since the schema registry answered last; 0 while it does.",
+)];
 
 /// A schema registry with Confluent's API. Clones share the schemas that they have fetched.
 ///

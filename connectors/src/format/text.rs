@@ -19,10 +19,10 @@ pub use self::csv::Csv;
 pub use csv_out::CsvOut;
 pub use json::{JsonLines, JsonLinesOut};
 pub use lines::{Lines, LinesOut};
-#[doc(hidden)]
-pub use separator::declared_separator;
 pub(crate) use separator::split_declaration;
 pub(crate) use split::Dialect;
+#[doc(hidden)]
+pub use {notation::Numbers, separator::declared_separator, separator::most_used_separator};
 
 use tidegate_engine::checkpoint::StateParameters;
 use tidegate_engine::error::Result;

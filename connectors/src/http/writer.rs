@@ -4,6 +4,7 @@ use super::client::HttpClient;
 use super::connection::Connection;
 use super::error::{HttpError, is_transient};
 use super::keys::Keys;
+use crate::kit::advice::Advice;
 use crate::kit::dead_letters::{BadRecords, OnError};
 use crate::kit::outage::{ExternalSystem, Outage};
 use serde::{Deserialize, Serialize};
@@ -38,7 +39,7 @@ const REPEATED_REQUESTS: Duration = Duration::from_secs(30);
 const HTTP: ExternalSystem = ExternalSystem {
     name: "the HTTP service",
     no_server: "no service at",
-    timeout_option: ".retries(..)",
+    timeout_option: Advice(".retries(..)"),
 };
 
 /// A record on its way to the service. Checkpoints hold those that have not arrived.

@@ -2,6 +2,7 @@
 
 use super::table::Table;
 use crate::kit::Tls;
+use crate::kit::advice::{CATALOG_LOGIN, RENAME_SINK, WAREHOUSE};
 use crate::kit::bucket::{explained, wait};
 use crate::kit::http::{body_of, client_for, root_cause};
 use http::{Method, Request, header};
@@ -73,10 +74,10 @@ impl Answer {
             .replace(char::is_control, " ");
         Err(match self.status {
             408 | 429 | 500.. => Error::external(message),
-            401 | 403 | 419 => Error::user(format_args!(
-                "{message}; check .credential(..) or .token(..), and their rights"
-            )),
-            _ => Error::user(format_args!("{message}; check the URL and .warehouse(..)")),
+            401 | 403 | 419 => {
+                Error::user(format_args!("{message}; check {CATALOG_LOGIN}, and their rights"))
+            }
+            _ => Error::user(format_args!("{message}; check the URL and {WAREHOUSE}")),
         })
     }
 }
@@ -149,8 +150,7 @@ impl Catalog {
             None => "dropped or renamed",
         };
         Err(Error::user(format_args!(
-            "the table {} was {change}, and the checkpoint keeps its waiting rows; bring it back, or give the sink another \
-             .uid(..) and resume with --allow-non-restored-state",
+            "the table {} was {change}, and the checkpoint keeps its waiting rows; bring it back, or {RENAME_SINK} and resume with --allow-non-restored-state",
             self.access.table
         )))
     }

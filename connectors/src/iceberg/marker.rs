@@ -4,6 +4,7 @@
 //! the summary of a snapshot, survives the expiry of snapshots.
 
 use super::table::Table;
+use crate::kit::advice::ALLOW_REEMIT;
 use crate::kit::bundle::{Committable, Run};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -87,7 +88,7 @@ pub(super) fn next_run(
     if !is_newest && !may_reemit {
         return Err(Error::user(format_args!(
             "the table {} has rows that the job wrote after this checkpoint, and would get them again; resume from the newest \
-             checkpoint, or set .allow_reemit(true)",
+             checkpoint, or set {ALLOW_REEMIT}",
             table.name
         )));
     }

@@ -4,6 +4,7 @@ use super::catalog::Catalog;
 use super::keys::key_columns;
 use super::table::Table;
 use crate::format::columns::conform::{conform, find_column};
+use crate::kit::advice::PARTITION_BY;
 use arrow_array::StructArray;
 use arrow_schema::{DataType, Field, Fields};
 use iceberg::arrow::schema_to_arrow_schema;
@@ -162,7 +163,7 @@ impl Wanted<'_> {
         let wanted = describe(&self.partition_spec(&schema)?, &schema);
         if !wanted.is_empty() && wanted != actual {
             return Err(Error::user(format_args!(
-                "the table {name} is partitioned by [{actual}], and the sink by [{wanted}]; remove .partition_by(..), \
+                "the table {name} is partitioned by [{actual}], and the sink by [{wanted}]; remove {PARTITION_BY}, \
                  or change the table"
             )));
         }

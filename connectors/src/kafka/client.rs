@@ -6,6 +6,7 @@ mod sasl;
 use super::config::Config;
 use super::names::{canonical, not_by_property, refused};
 use super::tokens::properties::take_login;
+use crate::kit::advice::BROKERS;
 use rdkafka::config::{ClientConfig, RDKafkaLogLevel};
 use sasl::Proof;
 use std::collections::BTreeMap;
@@ -27,7 +28,7 @@ const MAX_RESPONSE_TIMEOUT_MS: u64 = 300_000;
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 pub enum KafkaError {
     /// No broker was named.
-    #[error("no broker was named: add .bootstrap_servers(\"host:port\")")]
+    #[error("no broker was named: add {BROKERS}")]
     NoServers,
     /// An address is not `host:port`.
     #[error("invalid broker address '{0}' in bootstrap.servers; use host:port")]
@@ -57,6 +58,11 @@ pub enum KafkaError {
 }
 
 impl KafkaError {
+    /// Creates the error for a missing setting. The public variant needs a static text.
+    pub(crate) fn missing(message: impl fmt::Display) -> Self {
+        KafkaError::Missing(message.to_string().leak())
+    }
+
     /// Creates the error for one property.
     pub(crate) fn property(property: impl Into<String>, why: impl fmt::Display) -> Self {
         KafkaError::Property { property: property.into(), why: why.to_string() }

@@ -2,6 +2,7 @@
 //! suggest the right name.
 
 use super::client::KafkaError;
+use crate::kit::advice::{Advice, EXACTLY_ONCE, MAX_UNACKNOWLEDGED, TRANSACTION_TIMEOUT};
 
 /// Properties of Kafka's Java client that librdkafka doesn't know, and their equivalents.
 const JAVA_NAMES: [(&str, &str); 8] = [
@@ -17,7 +18,7 @@ const JAVA_NAMES: [(&str, &str); 8] = [
 
 /// Aliases of librdkafka's properties, each with the name that stands for both. A configuration has no order: if it
 /// had both names, librdkafka would pick one of the two values by chance.
-pub(super) const ALIASES: [(&str, &str); 10] = [
+pub(super) const ALIASES: [(&str, &str); 12] = [
     ("metadata.broker.list", "bootstrap.servers"),
     ("max.in.flight", "max.in.flight.requests.per.connection"),
     ("sasl.mechanisms", "sasl.mechanism"),
@@ -28,13 +29,15 @@ pub(super) const ALIASES: [(&str, &str); 10] = [
     ("request.required.acks", "acks"),
     ("delivery.timeout.ms", "message.timeout.ms"),
     ("auto.commit.enable", "enable.auto.commit"),
+    ("sasl.oauthbearer.client.credentials.client.id", "sasl.oauthbearer.client.id"),
+    ("sasl.oauthbearer.client.credentials.client.secret", "sasl.oauthbearer.client.secret"),
 ];
 
 /// Properties that only the builder may set, and the method that does.
-const BUILDERS: [(&str, &str); 3] = [
-    ("transaction.timeout.ms", ".transaction_timeout(..)"),
-    ("transactional.id", ".exactly_once(..)"),
-    ("queue.buffering.max.messages", ".max_unacknowledged(..)"),
+const BUILDERS: [(&str, Advice); 3] = [
+    ("transaction.timeout.ms", TRANSACTION_TIMEOUT),
+    ("transactional.id", EXACTLY_ONCE),
+    ("queue.buffering.max.messages", MAX_UNACKNOWLEDGED),
 ];
 
 /// Returns the name that stands for all names of a property.

@@ -2,6 +2,7 @@
 
 pub(crate) use crate::kit::outage::Outage;
 
+use crate::kit::advice::OUTAGE_TIMEOUT;
 use crate::kit::outage::ExternalSystem;
 use rdkafka::Statistics;
 use rdkafka::statistics::Broker;
@@ -11,11 +12,8 @@ use std::time::Duration;
 use tidegate_engine::metrics::Gauge;
 use tidegate_engine::observe::SubtaskStats;
 
-const KAFKA: ExternalSystem = ExternalSystem {
-    name: "Kafka",
-    no_server: "no broker of",
-    timeout_option: ".outage_timeout(..)",
-};
+const KAFKA: ExternalSystem =
+    ExternalSystem { name: "Kafka", no_server: "no broker of", timeout_option: OUTAGE_TIMEOUT };
 
 /// Default for the longest outage that a running job waits for. A restart of a broker, or the election of new leaders,
 /// takes less.

@@ -38,6 +38,7 @@ pub use writer::KafkaWriter;
 
 use crate::kafka::admin::KafkaAdmin;
 use crate::kafka::outage::Outage;
+use crate::kit::advice::{AT_LEAST_ONCE, EXACTLY_ONCE};
 use crate::kit::writer_thread::WriterThread;
 use broker::KafkaBroker;
 use committable::{Committable, Owner, Segments};
@@ -170,16 +171,16 @@ impl<T: 'static> KafkaSink<T> {
         }
 
         let Some(checkpoints) = context.checkpoints() else {
-            return Err(Error::user(
+            return Err(Error::user(format!(
                 "exactly-once into Kafka needs checkpoints: what is committed is what one covers. Take some, \
-                 or use .at_least_once()",
-            ));
+                 or use {AT_LEAST_ONCE}"
+            )));
         };
         if checkpoints.mode == CheckpointMode::AtLeastOnce {
-            return Err(Error::user(
+            return Err(Error::user(format!(
                 "exactly-once into Kafka doesn't go with checkpoints that let records count twice; take \
-                 exactly-once checkpoints, or use .at_least_once()",
-            ));
+                 exactly-once checkpoints, or use {AT_LEAST_ONCE}"
+            )));
         }
         if let Some(interval) = checkpoints.interval {
             self.settings.check_interval(interval)?;
@@ -270,7 +271,7 @@ fn check_nothing_waits(committables: &[Committable]) -> Result {
     match committables.iter().map(|committable| committable.records).sum::<u64>() {
         0 => Ok(()),
         records => Err(Error::user(format_args!(
-            "could not resume without transactions: the checkpoint holds {records} records for one; keep .exactly_once(..), \
+            "could not resume without transactions: the checkpoint holds {records} records for one; keep {EXACTLY_ONCE}, \
              or drop them: give the sink another uid, and add --allow-non-restored-state"
         ))),
     }

@@ -38,6 +38,7 @@ pub use settings::{ConsumerPreset, EventTime, StartingOffsets};
 
 use crate::kafka::config::Config;
 use crate::kafka::outage::Outage;
+use crate::kit::advice::{BOUNDED, UNBOUNDED};
 use crate::kit::dead_letters::OnError;
 use enumerate::{Enumerator, Search};
 use group_offsets::GroupAccess;
@@ -236,10 +237,10 @@ impl<D> KafkaSource<D> {
         }
 
         if !self.search.bounded && restored.splits.iter().any(|split| split.end.is_some()) {
-            return Err(Error::user(
+            return Err(Error::user(format!(
                 "the checkpoint was taken while the topics were read up to an end; they can't be followed from \
-                 there: keep .bounded(true), or start without the checkpoint",
-            ));
+                 there: keep {BOUNDED}, or start without the checkpoint"
+            )));
         }
         Ok(restored)
     }
@@ -337,10 +338,10 @@ impl<D: Deserializer> Source for KafkaSource<D> {
         // A bounded source forgets the partitions that it has finished, and looks for no others.
         let kafka = StateParameters::of_kind("Kafka");
         if !self.search.bounded {
-            return kafka.fixed("mode", ".bounded(false)");
+            return kafka.fixed("mode", UNBOUNDED);
         }
 
-        let bounded = kafka.changeable("mode", ".bounded(true)", |_| true);
+        let bounded = kafka.changeable("mode", BOUNDED, |_| true);
         match self.search.topics.clone() {
             Topics::Pattern(pattern) => bounded.fixed("input", pattern),
             Topics::List(topics) => bounded.changeable("input", topics.join(", "), move |saved| {

@@ -23,6 +23,18 @@ pub use writer::BundleWriter;
 
 use std::time::Duration;
 use tidegate_engine::error::Result;
+use tidegate_engine::metrics::Descriptions;
+
+pub(crate) const METRICS: Descriptions = &[
+    ("bundles.file.bytes", "Bytes of the files that a sink for a lake has written."),
+    ("bundles.files", "Files that a sink for a lake has written."),
+    ("bundles.oldest.seconds", "Age of the oldest row that waits for its file."),
+    (
+        "bundles.silence.seconds",
+        "Seconds for which the bucket or the catalog has failed; 0 while it works.",
+    ),
+    ("bundles.waiting.bytes", "Bytes of the rows that wait on the local disk for their files."),
+];
 
 /// The size of the rows in memory at which they become a segment.
 pub(crate) const SEGMENT_BYTES: usize = 4 << 20;

@@ -127,13 +127,17 @@ pub(super) fn subtask_ended() -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kit::advice::OUTAGE_TIMEOUT;
     use crate::kit::outage::ExternalSystem;
     use crossbeam_channel::{bounded, never};
     use tidegate_engine::metrics::Gauge;
 
     fn client(timeout: Duration, closed: Receiver<Infallible>) -> Client {
-        let shop =
-            ExternalSystem { name: "the shop", no_server: "no till at", timeout_option: "x" };
+        let shop = ExternalSystem {
+            name: "the shop",
+            no_server: "no till at",
+            timeout_option: OUTAGE_TIMEOUT,
+        };
         Client {
             outage: Outage::with_system(shop, "here:80", timeout, Gauge::default(), None),
             closed,

@@ -1,15 +1,18 @@
 //! Policies for records that can't be read or delivered: fail the job, skip the record, or append it to a file of dead
 //! letters.
 
+mod blocking;
 mod rejected;
 mod skipped;
 
 #[doc(hidden)]
 pub use rejected::{RejectedRow, RejectedRows};
 
+use crate::kit::advice::SET_ON_ERROR;
 use crate::kit::failpoints::failpoint;
 use crate::kit::letter_line::{LetterLine, RawRecord};
 use crate::kit::writer_thread::{BlockingWriter, WriterThread};
+pub(crate) use blocking::BlockingBadRecords;
 use skipped::SkippedInput;
 pub(crate) use skipped::SkippedInputs;
 use std::cell::LazyCell;
@@ -344,8 +347,7 @@ impl BadRecords {
     ) -> Result {
         if matches!(self.policy, OnError::Fail) {
             return Err(Error::user(format_args!(
-                "a record can't be read: {reason}; to continue without such records, set another policy \
-                 with .on_error(OnError::Skip) or .on_error(DeadLetters::file(..))"
+                "a record can't be read: {reason}; to continue without such records, {SET_ON_ERROR}"
             )));
         }
 

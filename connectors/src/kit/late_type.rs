@@ -9,6 +9,9 @@ use std::cell::Cell;
 /// The name under which such a type asks for a struct. Its fields have no aliases.
 pub const STRUCT_NAME: &str = "the columns of a table";
 
+/// The name under which it asks CSV for the text of a number that may have a fraction.
+pub const FRACTION_NAME: &str = "a number with a fraction";
+
 /// The description of the columns, which only the type itself understands.
 #[derive(Clone, Copy)]
 pub struct LateType(pub &'static (dyn Any + Sync));

@@ -148,9 +148,14 @@ where
     }
 
     /// Returns the answer for a key if the cache has one that has not expired.
-    fn find(&self, key: &K) -> Option<V> {
+    pub(super) fn find(&self, key: &K) -> Option<V> {
         let (at, answer) = self.answers.get(key)?;
         (self.clock.monotonic() < at + self.time_to_live).then_some(answer)
+    }
+
+    /// Keeps an answer that was requested at this time of the monotonic clock.
+    pub(super) fn insert(&self, key: K, asked_at: Timestamp, answer: V) {
+        self.answers.insert(key, (asked_at, answer));
     }
 
     /// Calls `ask`, and keeps its answer.
@@ -160,7 +165,7 @@ where
     {
         let now = self.clock.monotonic();
         let answer = ask(key.clone()).await?;
-        self.answers.insert(key, (now, answer.clone()));
+        self.insert(key, now, answer.clone());
         Ok(answer)
     }
 }

@@ -1,6 +1,7 @@
 //! Measures for how long an external system has not answered. Reports it in the log, in a metric and on the dashboard,
 //! and decides when the job has waited long enough.
 
+use super::advice::Advice;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -24,7 +25,7 @@ pub(crate) struct ExternalSystem {
     /// Precedes the address in the error after the timeout, such as `no broker of`.
     pub(crate) no_server: &'static str,
     /// The option that sets the timeout.
-    pub(crate) timeout_option: &'static str,
+    pub(crate) timeout_option: Advice,
 }
 
 /// Measures one outage and decides when to report it. The caller passes the time, so tests need no clock.
@@ -229,7 +230,7 @@ mod tests {
     const SHOP: ExternalSystem = ExternalSystem {
         name: "the shop",
         no_server: "no till at",
-        timeout_option: ".patience(..)",
+        timeout_option: Advice(".patience(..)"),
     };
 
     fn s(seconds: u64) -> Duration {

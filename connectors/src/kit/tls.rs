@@ -1,6 +1,6 @@
 //! The settings of TLS, which connectors share.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// TLS settings: the authorities to trust and, if servers ask for one, the client's certificate. All files are PEM.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,5 +48,15 @@ impl Tls {
     pub fn certificate(mut self, path: impl Into<String>, key_path: impl Into<String>) -> Self {
         self.certificate = Some((PathBuf::from(path.into()), PathBuf::from(key_path.into())));
         self
+    }
+
+    /// Returns the file with the trusted authorities, for the client of a connector.
+    pub fn authority_file(&self) -> Option<&Path> {
+        self.authority.as_deref()
+    }
+
+    /// Returns the file with the client's certificate, and that with its key.
+    pub fn certificate_files(&self) -> Option<(&Path, &Path)> {
+        self.certificate.as_ref().map(|(certificate, key)| (&**certificate, &**key))
     }
 }

@@ -2,6 +2,7 @@
 //! serde would read an optional field as missing then.
 
 use super::type_fields::{TypeFields, fields_of};
+use crate::kit::advice::RENAME_FIELD;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 use tidegate_engine::sync::Mutex;
@@ -155,8 +156,7 @@ pub(crate) fn warning<S: AsRef<str>>(fields: &[Field], kind: &str, names: &[S]) 
 
     let names: Vec<&str> = names.iter().map(AsRef::as_ref).collect();
     Some(format!(
-        "could not find a {kind} for field{plural} {}, read as empty: the {kind}s are '{}'; name the right one with \
-         #[serde(rename = \"..\")]",
+        "could not find a {kind} for field{plural} {}, read as empty: the {kind}s are '{}'; {RENAME_FIELD}",
         fields.join(", "),
         names.join("', '")
     ))

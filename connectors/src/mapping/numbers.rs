@@ -71,7 +71,7 @@ pub(crate) fn whole(number: f64) -> Result<i128, Misfit> {
 
 /// Rounds a float to 32 bits. Fails if it would become infinite.
 #[inline(always)]
-pub(crate) fn narrow<E: Error>(number: f64) -> Result<f32, E> {
+pub fn narrow<E: Error>(number: f64) -> Result<f32, E> {
     let narrow = number as f32;
     if narrow.is_infinite() && number.is_finite() {
         return Err(E::custom(format_args!("{number:e} is too large for a float of 32 bits")));

@@ -3,6 +3,7 @@
 use super::row::{self, Columns};
 use super::value::Value;
 use super::{PostgresSink, PostgresWriter};
+use crate::kit::advice::COMPLETE_KEY;
 use crate::kit::upsert_keys::key_disagrees;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -147,16 +148,14 @@ fn encode<K: Serialize, T: Serialize>(
     for (name, value) in columns.names.iter().zip(deleted) {
         let is_key = key.contains(name);
         if is_key && value == Value::Null {
-            return Err(format!(
-                "a deletion has no value for '{name}'; give its key that field, or add .with_old_rows()"
-            ));
+            return Err(format!("a deletion has no value for '{name}'; {COMPLETE_KEY}"));
         }
         rows.push(Value::Deleted(is_key.then(|| Box::new(value))));
     }
     Ok(())
 }
 
-fn encode_key<K: Serialize>(
+pub(super) fn encode_key<K: Serialize>(
     key: &K,
     columns: Columns<'_>,
     names: &[String],

@@ -2,13 +2,14 @@
 //!
 //! Nothing outlives a transaction in the server, so a pooler may give each transaction another server connection.
 
-use super::deadline::{self, StatementTimer};
 use super::failure::{Failure, address, explain};
 use super::server::Server;
 use super::statements::{insert, quote_all, quote_table};
 use super::table::{Column, describe};
 use super::transactions::Target;
+use crate::kit::advice::OUTAGE_TIMEOUT;
 use crate::kit::client::Client;
+use crate::kit::deadline::{self, RequestTimer};
 use crate::kit::outage::{ExternalSystem, Outage};
 use crossbeam_channel::{Receiver, bounded};
 use postgres::error::SqlState;
@@ -24,7 +25,7 @@ use tidegate_engine::metrics::Gauge;
 pub(super) const POSTGRES: ExternalSystem = ExternalSystem {
     name: "PostgreSQL",
     no_server: "no server at",
-    timeout_option: ".outage_timeout(..)",
+    timeout_option: OUTAGE_TIMEOUT,
 };
 
 /// Shortest timeout of a statement: a sink that doesn't wait for a database that is down still lets it work.
@@ -37,7 +38,7 @@ const TIMEOUT_STEP: Duration = Duration::from_secs(1);
 /// An open connection, and the columns of the target that it was last used for.
 pub(super) struct Session {
     client: postgres::Client,
-    timer: StatementTimer,
+    timer: RequestTimer,
     lock_timeout: Duration,
     statement_timeout: Duration,
     described: Option<(Target, Vec<Column>)>,
@@ -143,21 +144,22 @@ impl Connection {
         let statement_timeout = self.statement_timeout;
         let answer_timeout = statement_timeout.saturating_add(TIMEOUT_STEP);
 
-        let worked = deadline::run(answer_timeout, &self.client, move |timer| {
-            let mut session = match open {
-                Some(session) => Session { timer, ..session },
-                None => Session {
-                    client: server.connect()?,
-                    timer,
-                    lock_timeout,
-                    statement_timeout,
-                    described: None,
-                },
-            };
-            // An error drops the session: it may be dead, or inside of a transaction that the error has aborted.
-            let result = work(&mut session)?;
-            Ok((session, result))
-        });
+        let worked: Result<_, Failure> =
+            deadline::run(answer_timeout, &self.client, move |timer| {
+                let mut session = match open {
+                    Some(session) => Session { timer, ..session },
+                    None => Session {
+                        client: server.connect()?,
+                        timer,
+                        lock_timeout,
+                        statement_timeout,
+                        described: None,
+                    },
+                };
+                // An error drops the session: it may be dead, or inside of a transaction that the error has aborted.
+                let result = work(&mut session)?;
+                Ok((session, result))
+            });
 
         // An error such as a rejected row is an answer too, so it ends the outage.
         if !matches!(&worked, Err(failure) if failure.is_outage()) {

@@ -1,6 +1,8 @@
 //! Reasons why the database did not do its work, and the errors that users read about them.
 
+use crate::kit::advice::{DATABASE_LOGIN, OUTAGE_TIMEOUT, UPSERT_ON};
 use crate::kit::client::{CallFailure, Fault};
+use crate::kit::deadline::NoAnswer;
 use postgres::Config;
 use postgres::config::Host;
 use postgres::error::SqlState;
@@ -46,6 +48,12 @@ pub(super) struct RejectedRow {
 impl From<postgres::Error> for Failure {
     fn from(error: postgres::Error) -> Self {
         Failure::Database(error)
+    }
+}
+
+impl From<NoAnswer> for Failure {
+    fn from(NoAnswer(waited): NoAnswer) -> Self {
+        Failure::NoAnswer(waited)
     }
 }
 
@@ -110,26 +118,26 @@ impl CallFailure for Failure {
 }
 
 impl Rejection {
-    fn advice(&self) -> &'static str {
+    fn advice(&self) -> String {
         match (self.error.code(), self.is_held) {
             (Some(&SqlState::UNIQUE_VIOLATION), false) => {
-                "filter such records, replace the rows with .upsert_on([..]), or remove those in the table"
+                format!("filter such records, replace the rows with {UPSERT_ON}, or remove those in the table")
             }
             (Some(&SqlState::FOREIGN_KEY_VIOLATION), false) => {
-                "insert the missing row first, or filter such records"
+                "insert the missing row first, or filter such records".to_owned()
             }
             (Some(&SqlState::INSUFFICIENT_PRIVILEGE), false) => {
-                "grant the privilege to the user of the URL, or change the policy of the table"
+                "grant the privilege to the user of the URL, or change the policy of the table".to_owned()
             }
-            (_, false) => "filter such records, or change the table",
+            (_, false) => "filter such records, or change the table".to_owned(),
             (Some(&SqlState::UNIQUE_VIOLATION), true) => {
-                "a checkpoint holds this row: remove the one in its way, or set .upsert_on([..]), and restart the job"
+                format!("a checkpoint holds this row: remove the one in its way, or set {UPSERT_ON}, and restart the job")
             }
             (Some(&SqlState::FOREIGN_KEY_VIOLATION), true) => {
-                "a checkpoint holds this row: insert the missing one, or drop the foreign key, and restart the job"
+                "a checkpoint holds this row: insert the missing one, or drop the foreign key, and restart the job".to_owned()
             }
             (_, true) => {
-                "a checkpoint holds this row: change the table so that it takes the row, and restart the job"
+                "a checkpoint holds this row: change the table so that it takes the row, and restart the job".to_owned()
             }
         }
     }
@@ -161,7 +169,7 @@ pub(super) fn explain(config: &Config, action: impl Display, failure: Failure) -
     if error.code() == Some(&SqlState::QUERY_CANCELED) {
         return Error::external(format_args!(
             "could not {action}: {cause}; find out what slows the database at {address} down, or raise \
-             .outage_timeout(..)"
+             {OUTAGE_TIMEOUT}"
         ));
     }
     if is_transient(&error) {
@@ -177,7 +185,7 @@ pub(super) fn explain(config: &Config, action: impl Display, failure: Failure) -
              URL, or take checkpoints"
         }
         // The classes of a refused login and of an unknown database.
-        Some(code) if ["28", "3D"].contains(&class(code)) => "check .url(..)",
+        Some(code) if ["28", "3D"].contains(&class(code)) => &format!("check {DATABASE_LOGIN}"),
         _ => "change the table or the records",
     };
     Error::user(format_args!("could not {action}: {cause}; {advice}"))

@@ -1,5 +1,6 @@
 //! The URL of a database, with libpq's options for TLS. The client library knows only some of them.
 
+use crate::kit::advice::SET_DATABASE_URL;
 use std::time::Duration;
 
 use crate::kit::dns;
@@ -62,7 +63,7 @@ impl Server {
     pub fn of_url(url: &str) -> Result<Self> {
         let wrong = |cause: &dyn std::fmt::Display| {
             Error::user(format_args!(
-                "could not read the URL of the database: {cause}; call .url(\"postgres://user:password@host/database\")"
+                "could not read the URL of the database: {cause}; {SET_DATABASE_URL}"
             ))
         };
         if url.is_empty() {

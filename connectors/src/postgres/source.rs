@@ -14,21 +14,20 @@ mod position;
 mod publication;
 mod reader;
 mod replica_identity;
-mod rows;
 mod server;
 mod slot;
 mod snapshot;
-mod values;
 mod watch;
 
 pub use reader::PostgresReader;
 
+use super::shape::{self, Decode, RowType};
+use crate::kit::advice::SLOT;
 use crate::kit::dead_letters::OnError;
 use catalog::Catalog;
 use crossbeam_channel::bounded;
 use database::Database;
 use position::Position;
-use rows::{Decode, RowType};
 use serde::de::DeserializeOwned;
 use std::marker::PhantomData;
 use std::time::Duration;
@@ -103,9 +102,9 @@ impl Settings {
         let is_plain =
             self.slot.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_'));
         if !is_plain || !(1..=MAX_SLOT_BYTES).contains(&self.slot.len()) {
-            return Err(self.refuse(
-                "set .slot(..) to a name of 1 to 63 lowercase letters, digits and underscores",
-            ));
+            return Err(self.refuse(format!(
+                "set {SLOT} to a name of 1 to 63 lowercase letters, digits and underscores"
+            )));
         }
         Ok(())
     }
@@ -123,7 +122,7 @@ impl<R: 'static> PostgresTables<R> {
         T: DeserializeOwned,
     {
         self.settings.tables.push((name.into(), RowType::of::<K, T>()));
-        self.decoders.push(rows::decoder(wrap));
+        self.decoders.push(shape::decoder(wrap));
         self
     }
 

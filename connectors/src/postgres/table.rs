@@ -4,6 +4,7 @@ use super::failure::Failure;
 use super::statements::{quote_all, quote_table};
 use super::transactions::Target;
 use super::value::ColumnKind;
+use crate::kit::advice::CHOOSE_COLUMNS;
 use postgres::GenericClient;
 use postgres::types::Type;
 use tidegate_engine::error::Error;
@@ -33,9 +34,9 @@ impl Column {
 }
 
 /// Columns of a domain type are written as its base type.
-const DESCRIBE: &str = "SELECT attname::text, \
+pub(super) const DESCRIBE: &str = "SELECT attname::text, \
     format_type(CASE typtype WHEN 'd' THEN typbasetype ELSE pg_type.oid END, -1), format_type(atttypid, atttypmod), \
-    attnotnull, atthasdef OR attidentity <> '' \
+    attnotnull, atthasdef OR attidentity <> '', atttypid \
     FROM pg_catalog.pg_attribute JOIN pg_catalog.pg_type ON pg_type.oid = atttypid \
     WHERE attrelid = to_regclass($1)::oid AND attnum > 0 AND NOT attisdropped ORDER BY attnum";
 
@@ -76,8 +77,7 @@ pub(super) fn describe(
         found.iter().find(|column| column.name == *name).cloned().ok_or_else(|| {
             let names: Vec<&str> = found.iter().map(|column| column.name.as_str()).collect();
             Failure::Final(Error::user(format_args!(
-                "could not find column '{name}' of table '{table}', which has {}; add it with ALTER TABLE, or choose the \
-                 fields to write with .columns([..])",
+                "could not find column '{name}' of table '{table}', which has {}; add it with ALTER TABLE, or {CHOOSE_COLUMNS}",
                 names.join(", ")
             )))
         })

@@ -33,6 +33,16 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
         self
     }
 
+    /// Checks the settings of the last operator before the job starts, like those of a source or sink.
+    #[doc(hidden)]
+    pub fn checked_by(
+        self,
+        check: impl Fn() -> crate::error::Result + Send + Sync + 'static,
+    ) -> Self {
+        self.graph.edit(|g| g.add_check(self.position.operator, std::sync::Arc::new(check)));
+        self
+    }
+
     /// Changes the views of the job. `edit` also gets the last operator.
     #[doc(hidden)]
     pub fn edit_views(self, edit: impl FnOnce(&mut Views, OperatorId)) -> Self {

@@ -1,15 +1,14 @@
 //! Descriptions of the built-in metrics, which `/metrics` shows as HELP texts.
 
-/// Metric names with their groups, and their descriptions. Metrics of user code are not listed.
-const HELP: &[(&str, &str)] = &[
-    ("bundles.file.bytes", "Bytes of the files that a sink for a lake has written."),
-    ("bundles.files", "Files that a sink for a lake has written."),
-    ("bundles.oldest.seconds", "Age of the oldest row that waits for its file."),
-    (
-        "bundles.silence.seconds",
-        "Seconds for which the bucket or the catalog has failed; 0 while it works.",
-    ),
-    ("bundles.waiting.bytes", "Bytes of the rows that wait on the local disk for their files."),
+use crate::sync::Mutex;
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+/// Metric names with their groups, and their descriptions.
+pub type Descriptions = &'static [(&'static str, &'static str)];
+
+/// The metrics of jobs and clusters. Each connector describes its own.
+const HELP: Descriptions = &[
     (
         "checkpoint.barrier_turn_micros",
         "Microseconds that a subtask's turn took in which it passed a barrier on.",
@@ -36,10 +35,6 @@ const HELP: &[(&str, &str)] = &[
         "generation",
         "Number of times that the cluster was founded anew from a surviving JobManager.",
     ),
-    ("http.silence.seconds", "Seconds since the service answered last; 0 while it does."),
-    ("iceberg.conflicts", "Commits that were repeated because another writer came first."),
-    ("iceberg.manifests", "Manifests of the last snapshot that the subtask has committed."),
-    ("iceberg.scan.seconds", "Time that the last commit of upserts took to find the old rows."),
     ("job.checkpoint.last.bytes", "Bytes of state in the newest complete checkpoint."),
     (
         "job.checkpoint.last.duration.seconds",
@@ -90,33 +85,6 @@ const HELP: &[(&str, &str)] = &[
     ("jobmanager.process.resident.bytes", "Bytes of memory that this JobManager has resident."),
     ("jobmanager.term", "Term of this JobManager, which rises with each election."),
     ("jobmanager.votes", "1 if this JobManager is a voter; 0 if it only learns the cluster state."),
-    ("kafka.brokers.silence.seconds", "Seconds since a broker answered last; 0 while one does."),
-    ("kafka.commit.latency", "Milliseconds that a transaction took to commit."),
-    ("kafka.partition.lag", "Records of a partition that are not read yet."),
-    ("kafka.processing.latency", "Milliseconds from a record's timestamp to its reading."),
-    ("kafka.records.committed", "Records in committed transactions."),
-    ("kafka.records.consumed", "Records read from Kafka."),
-    ("kafka.records.lag", "Records of all partitions of a subtask that are not read yet."),
-    (
-        "kafka.records.lost",
-        "Records that Kafka did not take, where the delivery guarantee allows that.",
-    ),
-    ("kafka.records.per.second", "Records read from Kafka per second, over the last minute."),
-    ("kafka.transactions.committed", "Transactions that were committed."),
-    (
-        "listing.silence.seconds",
-        "Seconds for which a followed folder could not be listed; 0 while it can.",
-    ),
-    ("postgres.lag.bytes", "Bytes of the database's log that the source has not read."),
-    (
-        "postgres.retained.bytes",
-        "Bytes of log that the source's slot keeps on the database's disk.",
-    ),
-    ("postgres.silence.seconds", "Seconds since the database answered last; 0 while it does."),
-    (
-        "postgres.snapshot.share",
-        "Estimated share of the tables' rows that the source has read; 1 once it has all.",
-    ),
     ("region.active", "1 for the region that runs new jobs, otherwise 0."),
     ("region.endpoint.up", "1 if the region's endpoint passed its last check."),
     ("region.free.slots", "Slots of the region that no job uses."),
@@ -130,10 +98,6 @@ const HELP: &[(&str, &str)] = &[
     ),
     ("region.moves", "Moves of jobs to other regions."),
     ("region.up", "1 if the region reports, otherwise 0."),
-    (
-        "registry.silence.seconds",
-        "Seconds since the schema registry answered last; 0 while it does.",
-    ),
     ("replication.bytes", "Bytes of checkpoints copied into the region."),
     ("replication.copies", "Checkpoints copied into the region."),
     ("replication.failures", "Copies into the region that failed."),
@@ -279,15 +243,23 @@ const HELP: &[(&str, &str)] = &[
     ("worker.segments.used", "Segments that hold records on their way between workers."),
 ];
 
-/// Returns the built-in metrics: each with its groups and its name, joined with dots.
-pub fn built_in_metrics() -> impl Iterator<Item = &'static str> {
-    HELP.iter().map(|(path, _)| *path)
+/// The descriptions above, and those that other crates have added.
+static KNOWN: LazyLock<Mutex<BTreeMap<&str, &str>>> =
+    LazyLock::new(|| Mutex::new(HELP.iter().copied().collect()));
+
+/// Adds the descriptions of a connector's metrics.
+pub fn describe(metrics: Descriptions) {
+    KNOWN.lock().extend(metrics.iter().copied());
 }
 
-/// Returns the description of a built-in metric. `path` is its groups and its name, joined with dots.
+/// Returns the described metrics: each with its groups and its name, joined with dots.
+pub fn built_in_metrics() -> impl Iterator<Item = &'static str> {
+    KNOWN.lock().clone().into_keys()
+}
+
+/// Returns the description of a metric. `path` is its groups and its name, joined with dots.
 pub(super) fn help(path: &str) -> Option<&'static str> {
-    // A test makes sure that the table is sorted.
-    HELP.binary_search_by_key(&path, |(name, _)| name).ok().map(|at| HELP[at].1)
+    KNOWN.lock().get(path).copied()
 }
 
 #[cfg(test)]

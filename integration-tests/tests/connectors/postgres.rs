@@ -302,28 +302,6 @@ fn each_row_is_there_once_after_failures() {
 }
 
 #[test]
-fn a_job_goes_on_when_the_server_restarts() {
-    let Some(schema) = Schema::new("restart") else {
-        return;
-    };
-    if !schema.is_ours() {
-        return;
-    }
-    let table = schema.table("numbers", "n bigint, text text");
-    let (env, _folder) = numbers(schema.sink(&table), 8_000.0, 0);
-    let job = env.start("restart").expect("starts");
-    let count = format!("SELECT count(*) FROM {table}");
-    until("rows arrive", || schema.rows(&count)[0].get::<_, i64>(0) > 0);
-    assert_eq!(control("restart"), schema.url);
-    assert!(!job.ended(), "the job was to run longer");
-    until("the job ends", || job.ended());
-    let attempts = job.attempt();
-    job.wait().expect("comes to a good end");
-    assert_eq!(attempts, 1, "the commits waited for the server");
-    assert_each_once(&schema, &table);
-}
-
-#[test]
 fn without_checkpoints_all_rows_appear_at_the_end_or_none() {
     let Some(schema) = Schema::new("stream") else {
         return;

@@ -120,6 +120,7 @@ const MANY_LINES: &str = "…";
 const ARROWS: &[(&str, &[&str])] = &[
     ("engine", &[]),
     ("connectors/object-storage", &[]),
+    ("connectors/stores", &["tidegate-engine", "tidegate-connectors"]),
     ("actors", &["tidegate-engine", "tidegate-object-storage"]),
     ("connectors", &["tidegate-engine", "tidegate-object-storage"]),
     ("cluster", &["tidegate-engine", "tidegate-actors"]),

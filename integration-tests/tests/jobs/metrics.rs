@@ -314,6 +314,7 @@ fn a_taken_port_is_one_line_before_anything_runs() {
 /// A name that no program has leaves a panel empty, or an alert silent for ever.
 #[test]
 fn the_dashboard_for_grafana_and_the_alerts_name_existing_metrics() {
+    tidegate::connectors::describe_metrics();
     let known: Vec<String> =
         built_in_metrics().map(|path| format!("tidegate_{}", path.replace('.', "_"))).collect();
     let is_part = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';

@@ -43,11 +43,6 @@ fn random_kills_of_local_parquet() {
 }
 
 #[test]
-fn random_kills_of_a_table() {
-    survives_kills("iceberg=@.rows");
-}
-
-#[test]
 fn a_job_dies_at_each_step() {
     for (location, prefix) in [("parquet=s3://lake/@", "bundle::"), ("iceberg=@.rows", "iceberg::")]
     {

@@ -101,6 +101,7 @@ fn the_reference_has_all_routes() {
 
 #[test]
 fn the_reference_has_all_metrics() {
+    tidegate::connectors::describe_metrics();
     let (of_flink, own): (Vec<_>, Vec<_>) =
         built_in_metrics().partition(|path| path.contains("manager.job."));
     let mut page = String::new();
@@ -163,4 +164,13 @@ fn all_rust_blocks_are_compiled() {
         let is_listed = COMPILED_PAGES.iter().any(|page| path.ends_with(page));
         assert!(is_listed, "list {} in integration-tests/src/manual.rs", path.display());
     }
+}
+
+#[test]
+fn the_store_of_the_manual_is_the_one_that_passes_the_suite() {
+    let read = |path| fs::read_to_string(root().join(path)).unwrap();
+    let file = read("integration-tests/tests/suite/folder_store.rs");
+
+    let (_header, code) = file.split_once("\n\n").unwrap();
+    assert!(read("docs/connectors/custom.md").contains(code));
 }

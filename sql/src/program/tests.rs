@@ -1,5 +1,6 @@
 //! The changes of a query, as a job in Rust gets them.
 
+mod connectors;
 mod pairs;
 
 use super::*;

@@ -4,6 +4,8 @@ use super::types::TimeDigits;
 use super::{Row, Value};
 use arrow::datatypes::{DataType, FieldRef, TimeUnit};
 use std::sync::Once;
+use tidegate::prelude::OnError;
+use tidegate_connectors::format::text::Numbers;
 use tidegate_connectors::late_type::LateType;
 
 /// The way in which a format holds times, decimals and bytes.
@@ -39,6 +41,8 @@ pub struct Rules {
     /// A value that can't be read is `NULL`.
     pub ignores_errors: bool,
     pub null_text: Option<String>,
+    /// The decimal sign and the separator of thousands in CSV.
+    pub numbers: Numbers,
     pub typing: Typing,
     /// A schema tells the unit of the numbers that stand for times in JSON.
     pub has_schema: bool,
@@ -53,6 +57,15 @@ pub struct Rules {
 }
 
 impl Rules {
+    /// Returns the policy for records that can't be read.
+    pub fn on_error(&self, of_script: &OnError) -> OnError {
+        if self.ignores_errors && matches!(of_script, OnError::Fail) {
+            OnError::Skip
+        } else {
+            of_script.clone()
+        }
+    }
+
     /// Returns the rules for the parts of a column.
     fn within(&self, column: &str) -> Rules {
         let below = self.time_digits.iter().filter(|(path, _)| path.len() > 1 && path[0] == column);
@@ -155,10 +168,11 @@ impl Layout {
     }
 }
 
-/// A row as a record of a format.
+/// A row as a record of a format. To serde, it is a struct with the columns of its table.
+#[derive(Clone)]
 pub struct TableRow {
-    pub layout: &'static Layout,
-    pub values: Row,
+    pub(crate) layout: &'static Layout,
+    pub(crate) values: Row,
 }
 
 /// The key of a change, as a row whose other values are `NULL`.

@@ -1,15 +1,16 @@
 //! The text of a script without its secrets.
 
 use crate::options::Setting;
-use crate::tables::is_secret_option;
+use crate::options::is_listed;
+use crate::tables::Listed;
 use regex::{Captures, Regex};
 use tidegate::actors::cluster_client::secrets::{HIDDEN, hide_in_script};
 
 /// Hides the values of the options that the parser has found, and of those in comments.
-pub fn without_secrets(text: &str, secrets: &[Setting]) -> String {
+pub fn without_secrets(text: &str, secrets: &[Setting], connectors: &[Listed]) -> String {
     let option = Regex::new(r"('([\w.-]+)'\s*=\s*)'((?:[^']|'')*)'").expect("it is valid");
     let hidden = option.replace_all(text, |found: &Captures<'_>| {
-        let is_secret = has_literal_secret(&found[2], &found[3]);
+        let is_secret = has_literal_secret(&found[2], &found[3], connectors);
         if is_secret { format!("{}'{HIDDEN}'", &found[1]) } else { found[0].to_owned() }
     });
 
@@ -20,31 +21,39 @@ pub fn without_secrets(text: &str, secrets: &[Setting]) -> String {
 }
 
 /// Returns `true` if an option has a secret in its text, and not in a variable.
-pub fn has_literal_secret(name: &str, value: &str) -> bool {
+pub fn has_literal_secret(name: &str, value: &str, connectors: &[Listed]) -> bool {
+    let mut declared = connectors.iter().flat_map(Listed::options);
+    let is_declared_secret =
+        declared.any(|option| option.is_secret() && is_listed(name, &[option.name]));
     let name = name.to_lowercase();
     let secret = if let Some((_, rest)) = value.split_once("password=") {
         rest.trim_start_matches(['"', '\''])
     } else if name.ends_with("jaas.config") && !value.contains('=') {
         // It only names a class, as for Amazon's IAM.
         ""
-    } else if is_secret_option(&name)
+    } else if is_declared_secret
         || ["password", "secret", "token", "user-info", "key.pem", "jaas.config"]
             .iter()
             .any(|word| name.ends_with(word))
     {
         value.rsplit(':').next().unwrap_or(value)
     } else {
-        let authority = value.split_once("://").and_then(|(_, rest)| rest.split('/').next());
-        authority
-            .and_then(|authority| authority.rsplit_once('@')?.0.split_once(':'))
-            .map_or("", |(_, password)| password)
+        // The nodes of a cluster are several URLs.
+        let authorities = value.split("://").skip(1).filter_map(|rest| rest.split('/').next());
+        let logins =
+            authorities.filter_map(|authority| authority.rsplit_once('@')?.0.split_once(':'));
+        return logins.map(|(_, password)| password).any(is_literal);
     };
+    is_literal(secret)
+}
+
+fn is_literal(secret: &str) -> bool {
     !secret.is_empty() && !secret.starts_with("${")
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::functions::Functions;
+    use crate::script::Extensions;
     use crate::script::Script;
 
     #[test]
@@ -57,8 +66,7 @@ mod tests {
                 SELECT 1"
             )
         };
-        let read =
-            Script::read(&script("tulip", "o''rose"), Functions::built_in(), Vec::new()).unwrap();
+        let read = Script::read(&script("tulip", "o''rose"), Extensions::default()).unwrap();
         assert_eq!(read.shown, script("******", "******"));
     }
 }

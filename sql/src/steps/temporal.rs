@@ -202,14 +202,13 @@ impl Planner<'_> {
             program: self.program(&layout, &filters, &outputs)?,
             keys,
             on_error: self.settings.on_error(),
-            loaded: Default::default(),
         };
         let wanted = Wanted {
             keys: left.keys,
             values: self.sources(&columns[Side::Left]),
             ..Wanted::default()
         };
-        Ok(Node::Lookup(self.flow(left.input, wanted)?, Lookup::new(table, pairing)))
+        Ok(Node::Lookup(self.flow(left.input, wanted)?, Lookup::new(table.finder()?, pairing)))
     }
 }
 

@@ -1,27 +1,16 @@
-//! The list of connectors, and what each does for its tables.
+//! The tasks of a connector for its tables.
 
 use super::declared::{TableOption, declare_options};
-use super::lookup::{Finder, LookupTable};
+use super::lookup::{Loaded, LookupTable, RowFinder};
 use super::source::Reading;
-use super::{Accepts, Rows, Table, files, iceberg, kafka, postgres, print};
-use crate::options::Options;
+use super::{Accepts, Rows, Table};
+use crate::options::{Options, Setting};
 use crate::problem::PlanResult;
 use std::any::Any;
 use std::sync::Arc;
-use tidegate::prelude::{OnError, Result};
+use tidegate::connectors::Tls;
+use tidegate::prelude::{Duration, OnError};
 use tidegate::stream::SinkHandle;
-
-/// The values of the option `connector`.
-pub const CONNECTORS: &[Listed] = &[
-    files::FILESYSTEM,
-    kafka::KAFKA,
-    kafka::UPSERT_KAFKA,
-    postgres::JDBC,
-    postgres::POSTGRES_CDC,
-    iceberg::ICEBERG,
-    print::PRINT,
-    print::BLACKHOLE,
-];
 
 declare_options! { COMMON_OPTIONS:
     /// One of the connectors below.
@@ -30,11 +19,29 @@ declare_options! { COMMON_OPTIONS:
     IDLE_TIMEOUT = "scan.watermark.idle-timeout": Time;
 }
 
+declare_options! { OUTAGE_OPTIONS:
+    /// The time for which the job [waits for a system that is down](../connectors/README.md#outages-and-certificates).
+    OUTAGE_TIMEOUT = "outage-timeout": Time;
+}
+
+declare_options! { TLS_OPTIONS:
+    /// A PEM file with the private authority of the server.
+    AUTHORITY = "ssl.ca.location": Text;
+    /// A PEM file with the certificate of the client.
+    CERTIFICATE = "ssl.certificate.location": Text;
+    /// A PEM file with the key of that certificate. By default, it is the same file.
+    CERTIFICATE_KEY = "ssl.key.location": Text;
+}
+
+/// Creates the connector of a table.
+type Open = dyn Fn(Declaration<'_>) -> PlanResult<Box<dyn TableConnector>> + Sync;
+
 /// A connector in the list.
+#[derive(Clone, Copy)]
 pub struct Listed {
     pub name: &'static str,
     pub options: &'static [&'static [TableOption]],
-    pub open: fn(Declaration<'_>) -> PlanResult<Box<dyn TableConnector>>,
+    pub open: &'static Open,
 }
 
 impl Listed {
@@ -55,6 +62,22 @@ pub struct Declaration<'a> {
 }
 
 impl Declaration<'_> {
+    pub fn outage_timeout(&self) -> PlanResult<Option<Duration>> {
+        self.options.read(OUTAGE_TIMEOUT, Setting::duration)
+    }
+
+    /// Returns the settings of TLS, if any option names a file.
+    pub fn tls(&self) -> PlanResult<Option<Tls>> {
+        let mut tls = self.options.text(AUTHORITY).map(|path| Tls::new().authority(path));
+        if let Some(key) = self.options.text(CERTIFICATE_KEY).or(self.options.text(CERTIFICATE)) {
+            tls = Some(
+                tls.unwrap_or_default()
+                    .certificate(&self.options.required(CERTIFICATE)?.value, key),
+            );
+        }
+        Ok(tls)
+    }
+
     /// Refuses the options that belong neither to the connector nor to its formats.
     pub fn check_options(&self, of_formats: &[String]) -> PlanResult {
         let declared = COMMON_OPTIONS.iter().chain(self.listed.options());
@@ -109,9 +132,9 @@ pub trait TableConnector: Any + Send + Sync {
         Err(writing.table.unwritable())
     }
 
-    /// Prepares the lookups of one subtask. By default, each process reads all rows once.
-    fn finder(&self, lookup: Arc<LookupTable>) -> Result<Finder> {
-        Ok(Box::new(move |_| lookup.load()))
+    /// Prepares the lookups of a join. By default, each process reads all rows once.
+    fn finder(&self, lookup: LookupTable) -> PlanResult<RowFinder> {
+        Ok(Arc::new(Loaded::new(lookup)))
     }
 }
 
@@ -128,12 +151,4 @@ impl TableConnector for OfProgram {
             ..Abilities::default()
         }
     }
-}
-
-/// Returns `true` if a connector declares this option as a secret.
-pub fn is_secret_option(name: &str) -> bool {
-    CONNECTORS
-        .iter()
-        .flat_map(Listed::options)
-        .any(|option| option.name == name && option.is_secret())
 }

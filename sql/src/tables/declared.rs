@@ -1,35 +1,62 @@
 //! Declares each option of a connector once: for the code that reads it, the check of a script, and the manual.
 
 use crate::options::Setting;
+use crate::problem::PlanResult;
 
 /// An option after `WITH`.
-#[derive(PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub struct TableOption {
-    /// In it, `prefix.*` stands for many.
-    pub name: &'static str,
-    pub kind: OptionKind,
-    pub default: Option<&'static str>,
-    pub help: &'static str,
+    pub(crate) name: &'static str,
+    pub(crate) kind: OptionKind,
+    pub(crate) default: Option<&'static str>,
+    pub(crate) help: &'static str,
 }
 
 /// The values of an option.
 #[derive(Clone, Copy, Debug, PartialEq)]
+#[non_exhaustive]
 pub enum OptionKind {
+    /// Any text.
     Text,
-    /// The dashboard hides it, and a cluster takes it only from a variable.
+    /// A text that the dashboard hides.
     Secret,
+    /// A whole number.
     Number,
+    /// `true` or `false`.
     Flag,
+    /// A time such as `30 s`.
     Time,
+    /// A size such as `128 MB`.
     Size,
 }
 
 impl TableOption {
-    pub fn is_secret(&self) -> bool {
+    /// Declares an option. A script that lacks it is shown its `help`.
+    pub const fn new(name: &'static str, kind: OptionKind, help: &'static str) -> Self {
+        TableOption { name, kind, default: None, help }
+    }
+
+    /// Sets its value in tables that don't name it.
+    pub const fn default_value(self, value: &'static str) -> Self {
+        TableOption { default: Some(value), ..self }
+    }
+
+    /// Refuses a value of another kind.
+    pub(crate) fn check(&self, setting: &Setting) -> PlanResult {
+        match self.kind {
+            OptionKind::Text | OptionKind::Secret => Ok(()),
+            OptionKind::Number => setting.number::<i64>().map(drop),
+            OptionKind::Flag => setting.flag().map(drop),
+            OptionKind::Time => setting.duration().map(drop),
+            OptionKind::Size => setting.bytes().map(drop),
+        }
+    }
+
+    pub(crate) fn is_secret(&self) -> bool {
         self.kind == OptionKind::Secret
     }
 
-    pub fn default_setting(&self) -> Option<Setting> {
+    pub(crate) fn default_setting(&self) -> Option<Setting> {
         Some(Setting {
             name: self.name.to_owned(),
             value: self.default?.to_owned(),
@@ -38,7 +65,7 @@ impl TableOption {
     }
 }
 
-/// Defines a constant with the name of each option, and the list of all. A doc comment is the help.
+/// Defines a constant with the name of each option, and the list of all. A doc comment is the help, and `prefix.*` stands for many names.
 macro_rules! declare_options {
     ($list:ident: $(#[doc = $help:literal] $constant:ident = $name:literal: $kind:ident $(or $default:literal)?;)*) => {
         $(pub const $constant: &str = $name;)*
@@ -58,7 +85,8 @@ pub(super) use declare_options;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tables::connector::{COMMON_OPTIONS, CONNECTORS};
+    use crate::tables::CONNECTORS;
+    use crate::tables::connector::COMMON_OPTIONS;
     use tidegate::actors::cluster_client::secrets::is_secret;
 
     const INTRODUCTION: &str = "# Options of tables\n\n\

@@ -1,14 +1,16 @@
 //! The connector `filesystem`: files, folders and patterns, here or in an object store.
 
 use super::avro_schema::ReadWith;
-use super::connector::{Abilities, Declaration, Listed, Reads, TableConnector, Writing};
+use super::connector::{
+    Abilities, Declaration, Listed, OUTAGE_OPTIONS, Reads, TableConnector, Writing,
+};
 use super::declared::declare_options;
 use super::format::{Format, Kind};
 use super::source::{Matching, Reading};
 use super::{Accepts, Rows, Table, avro_schema, inference, sink};
 use crate::options::Setting;
 use crate::problem::{PlanResult, refuse};
-use crate::row::layout::{Notation, Rules, TableRow, Typing};
+use crate::row::layout::{Layout, Notation, Rules, TableRow, Typing};
 use crate::row::types;
 use arrow::datatypes::DataType;
 use std::path::{Path, PathBuf};
@@ -21,6 +23,10 @@ declare_options! { OPTIONS:
     PATH = "path": Text;
     /// `csv`, `json`, `parquet`, `avro`, `raw` or `debezium-json`.
     FORMAT = "format": Text;
+    /// The encoding of text that is read, such as `windows-1252`. By default, it is UTF-8, or what a byte order mark says.
+    ENCODING = "encoding": Text;
+    /// A longer record of text is a bad one.
+    RECORD_SIZE = "max-record-size": Size;
     /// Follows the files, and looks for more this often. Without it, the table ends.
     MONITOR_INTERVAL = "source.monitor-interval": Time;
     /// Begins a new file after this time.
@@ -31,11 +37,16 @@ declare_options! { OPTIONS:
 
 pub const FILESYSTEM: Listed = Listed {
     name: "filesystem",
-    options: &[OPTIONS],
-    open: |declared| Ok(Box::new(Files::new(declared)?)),
+    options: &[OPTIONS, OUTAGE_OPTIONS],
+    open: &|declared| Ok(Box::new(Files::new(declared)?)),
 };
 
 const ESCAPE_FORMULAS: &str = "csv.escape-formulas";
+const SKIP_LINES: &str = "csv.skip-lines";
+
+/// The options that CSV has only in files.
+pub const CSV_OPTIONS: [&str; 2] = [ESCAPE_FORMULAS, SKIP_LINES];
+
 const FORMATS: [(&str, Kind); 6] = [
     ("csv", Kind::Csv),
     ("json", Kind::Json),
@@ -49,6 +60,10 @@ const FORMATS: [(&str, Kind); 6] = [
 pub struct Files {
     path: String,
     format: Format,
+    encoding: Option<String>,
+    max_record_bytes: Option<u64>,
+    skipped_lines: u64,
+    outage_timeout: Option<Duration>,
     monitor_interval: Option<Duration>,
     roll_interval: Option<Duration>,
     roll_bytes: Option<u64>,
@@ -63,6 +78,8 @@ macro_rules! rolling {
             .roll_interval
             .into_iter()
             .fold($sink, |sink, interval| sink.roll_every(interval));
+        let sink =
+            $files.outage_timeout.into_iter().fold(sink, |sink, time| sink.outage_timeout(time));
         $files.roll_bytes.into_iter().fold(sink, |sink, bytes| sink.roll_bytes(bytes))
     }};
 }
@@ -72,6 +89,10 @@ impl Files {
         Files {
             path: path.to_owned(),
             format,
+            encoding: None,
+            max_record_bytes: None,
+            skipped_lines: 0,
+            outage_timeout: None,
             monitor_interval: None,
             roll_interval: None,
             roll_bytes: None,
@@ -83,8 +104,11 @@ impl Files {
     fn new(declared: Declaration<'_>) -> PlanResult<Self> {
         let format = Format::new(declared.options, "", &FORMATS)?;
         let mut of_format = format.option_names();
-        of_format.extend((format.kind == Kind::Csv).then(|| ESCAPE_FORMULAS.to_owned()));
+        if format.kind == Kind::Csv {
+            of_format.extend(CSV_OPTIONS.map(str::to_owned));
+        }
         declared.check_options(&of_format)?;
+        let outage_timeout = declared.outage_timeout()?;
 
         let Declaration { options, table, partitions, warnings, .. } = declared;
         let is_partitioned = !partitions.is_empty();
@@ -96,6 +120,10 @@ impl Files {
         }
 
         Ok(Files {
+            encoding: options.text(ENCODING),
+            max_record_bytes: options.read(RECORD_SIZE, Setting::bytes)?,
+            skipped_lines: options.read(SKIP_LINES, Setting::number)?.unwrap_or(0),
+            outage_timeout,
             monitor_interval: options.read(MONITOR_INTERVAL, Setting::duration)?,
             roll_interval: options.read(ROLL_INTERVAL, Setting::duration)?,
             roll_bytes: options.read(FILE_SIZE, Setting::bytes)?,
@@ -120,16 +148,47 @@ impl Files {
         })
     }
 
-    fn followed<F: files::Format>(
+    fn csv_source(
+        &self,
+        table: &Table,
+        layout: &Layout,
+    ) -> PlanResult<FileSource<files::Csv<TableRow>>> {
+        let Files { path, format, .. } = self;
+        if format.has_header.is_none() {
+            inference::check_header(
+                path,
+                self.encoding.as_deref(),
+                self.skipped_lines as usize,
+                format,
+                table,
+            )?;
+        }
+
+        let source = FileSource::with_format(format.csv_dialect()?.unwrap_or_default(), path)
+            .skip_lines(self.skipped_lines);
+        let source = match format.has_header {
+            Some(has_header) => source.header(has_header),
+            None => source.header_if_named(layout.names),
+        };
+        Ok(format.delimiter.into_iter().fold(source, FileSource::delimiter))
+    }
+
+    /// Applies the options that all sources of text have.
+    fn text_source<F: files::Format>(
         &self,
         source: FileSource<F>,
         on_error: OnError,
     ) -> FileSource<F> {
+        let source = self.encoding.iter().fold(source, FileSource::encoding);
+        let source = self
+            .max_record_bytes
+            .into_iter()
+            .fold(source, |source, bytes| source.max_record_bytes(bytes as usize));
         self.monitor_interval.into_iter().fold(source.on_error(on_error), FileSource::poll_interval)
     }
 
     /// By default, the sink replaces the files of a run without checkpoints, which nobody expects of `INSERT INTO`.
-    fn adding<E>(&self, sink: FileSink<E>) -> FileSink<E> {
+    fn adding<E: Clone>(&self, sink: FileSink<E>) -> FileSink<E> {
         rolling!(self, sink.keep_earlier_output())
     }
 }
@@ -164,7 +223,7 @@ impl TableConnector for Files {
     fn read(&self, reading: &Reading<'_>) -> PlanResult<Rows> {
         let Files { path, format, .. } = self;
         let table = reading.table;
-        let on_error = format.on_error(&reading.on_error);
+        let on_error = format.rules.on_error(&reading.on_error);
 
         let mut rules = format.rules.clone();
         if rules.typing == Typing::Inferred && reading.columns.len() == table.columns.len() {
@@ -174,26 +233,16 @@ impl TableConnector for Files {
 
         Ok(match format.kind {
             Kind::Csv => {
-                if format.has_header.is_none() {
-                    inference::check_header(path, format, table)?;
-                }
                 let is_by_name = format.has_header == Some(true);
                 let layout =
                     layout(if is_by_name { Matching::ByName } else { Matching::ByPosition });
-
-                let source = FileSource::csv::<TableRow>(path);
-                let source = match format.has_header {
-                    Some(has_header) => source.header(has_header),
-                    None => source.header_if_named(layout.names),
-                };
-                let source = format.delimiter.into_iter().fold(source, FileSource::delimiter);
-                reading.with(layout, self.followed(source, on_error))
+                reading.with(layout, self.text_source(self.csv_source(table, layout)?, on_error))
             }
             Kind::Raw => {
                 check_one_text(table)?;
                 reading.with(
                     layout(Matching::ByPosition),
-                    self.followed(FileSource::lines(path), on_error),
+                    self.text_source(FileSource::lines(path), on_error),
                 )
             }
             Kind::Avro => reading.with(
@@ -211,13 +260,15 @@ impl TableConnector for Files {
             }
             _ => reading.with(
                 layout(Matching::ByName),
-                self.followed(FileSource::json_lines::<TableRow>(path), on_error),
+                self.text_source(FileSource::json_lines::<TableRow>(path), on_error),
             ),
         })
     }
 
     fn write(&self, Writing { table, rows, .. }: Writing<'_>) -> PlanResult<SinkHandle> {
         let Files { path, format, .. } = self;
+        format.check_writable(&[ENCODING, SKIP_LINES])?;
+
         let (layout, rows) = match format.kind {
             Kind::DebeziumJson => table.envelopes(rows, format, 0),
             Kind::Parquet => {

@@ -1,11 +1,16 @@
 //! The format of a table's records, and its options.
 
 use crate::options::{Options, Setting};
-use crate::problem::PlanResult;
-use crate::row::layout::{Notation, Rules};
+use crate::problem::{PlanResult, refuse};
+use crate::row::layout::{Notation, Rules, TableRow};
 use arrow::datatypes::TimeUnit;
-use tidegate::prelude::OnError;
 use tidegate_connectors::format::SchemaRegistry;
+use tidegate_connectors::format::text::{Csv, Numbers};
+
+const ESCAPE: &str = "escape-character";
+const NO_QUOTES: &str = "disable-quote-character";
+const DECIMAL_COMMA: &str = "decimal-comma";
+const THOUSANDS: &str = "thousands-separator";
 
 /// The formats that tables can have.
 #[derive(Clone, Copy, PartialEq)]
@@ -28,9 +33,17 @@ impl Kind {
         matches!(self, Kind::DebeziumJson | Kind::DebeziumAvro)
     }
 
-    fn options(self) -> &'static [&'static str] {
+    pub fn options(self) -> &'static [&'static str] {
         match self {
-            Kind::Csv => &["field-delimiter", "null-literal", "header"],
+            Kind::Csv => &[
+                "field-delimiter",
+                "null-literal",
+                "header",
+                ESCAPE,
+                NO_QUOTES,
+                DECIMAL_COMMA,
+                THOUSANDS,
+            ],
             Kind::Json => &["timestamp-format.standard", "fail-on-missing-field", "schema-include"],
             Kind::DebeziumJson => &[
                 "timestamp-format.standard",
@@ -44,10 +57,16 @@ impl Kind {
                 "basic-auth.user-info",
                 "basic-auth.credentials-source",
                 "bearer-auth.token",
+                "outage-timeout",
             ],
-            Kind::Protobuf => {
-                &["descriptor-set", "message", "url", "basic-auth.user-info", "bearer-auth.token"]
-            }
+            Kind::Protobuf => &[
+                "descriptor-set",
+                "message",
+                "url",
+                "basic-auth.user-info",
+                "bearer-auth.token",
+                "outage-timeout",
+            ],
             Kind::Avro => &["schema"],
             Kind::Parquet | Kind::MessagePack | Kind::Raw => &[],
         }
@@ -118,7 +137,10 @@ impl Format {
         {
             return Err(option.invalid("'false', because a missing field is always NULL"));
         }
-        Ok(Format { prefix, options: options.clone(), ..format })
+
+        let mut format = Format { prefix, options: options.clone(), ..format };
+        format.rules.numbers = format.numbers()?;
+        Ok(format)
     }
 
     pub fn option_names(&self) -> Vec<String> {
@@ -134,11 +156,49 @@ impl Format {
         Ok(&self.options.required(&format!("{}{option}", self.prefix))?.value)
     }
 
-    pub fn on_error(&self, of_script: &OnError) -> OnError {
-        if self.rules.ignores_errors && matches!(of_script, OnError::Fail) {
-            OnError::Skip
-        } else {
-            of_script.clone()
+    fn read<T>(
+        &self,
+        option: &str,
+        read: impl FnOnce(&Setting) -> PlanResult<T>,
+    ) -> PlanResult<Option<T>> {
+        self.options.read(&format!("{}{option}", self.prefix), read)
+    }
+
+    /// Returns the way in which CSV writes numbers.
+    fn numbers(&self) -> PlanResult<Numbers> {
+        let character =
+            |option: &Setting| option.value.parse().map_err(|_| option.invalid("one character"));
+        let numbers = Numbers {
+            has_decimal_comma: self.read(DECIMAL_COMMA, Setting::flag)?.unwrap_or(false),
+            thousands_separator: self.read(THOUSANDS, character)?,
+        };
+        numbers.check()?;
+        Ok(numbers)
+    }
+
+    /// Returns the reader of CSV, if an option makes it differ from the usual one.
+    pub fn csv_dialect(&self) -> PlanResult<Option<Csv<TableRow>>> {
+        let mut csv = self.read(ESCAPE, delimiter)?.map(|escape| Csv::default().escape(escape));
+        if self.read(NO_QUOTES, Setting::flag)? == Some(true) {
+            csv = Some(csv.unwrap_or_default().quoting(false));
+        }
+        // Columns convert their numbers themselves. This only ends the reader's doubt about them.
+        if self.text(DECIMAL_COMMA).is_some() {
+            csv = Some(csv.unwrap_or_default().decimal_comma(false));
+        }
+        Ok(csv)
+    }
+
+    /// Refuses the options that no sink would follow: its own, and those in `of_connector`.
+    pub fn check_writable(&self, of_connector: &[&str]) -> PlanResult {
+        let own = [ESCAPE, NO_QUOTES, DECIMAL_COMMA, THOUSANDS]
+            .map(|name| format!("{}{name}", self.prefix));
+        let mut names = own.iter().map(String::as_str).chain(of_connector.iter().copied());
+        match names.find_map(|name| self.options.get(name)) {
+            Some(option) => {
+                refuse!(at: option.position, "'{}' is only for reading; write to a table without it", option.name)
+            }
+            None => Ok(()),
         }
     }
 
@@ -150,6 +210,9 @@ impl Format {
         }
         if let Some(token) = self.text("bearer-auth.token") {
             registry = registry.bearer_token(token);
+        }
+        if let Some(timeout) = self.read("outage-timeout", Setting::duration)? {
+            registry = registry.outage_timeout(timeout);
         }
         Ok(registry)
     }

@@ -1,12 +1,11 @@
 //! The connector `iceberg`: it appends to a table in a REST catalog, or upserts by the primary key.
 
-use super::connector::{Abilities, Declaration, Listed, TableConnector, Writing};
+use super::connector::{Abilities, Declaration, Listed, TLS_OPTIONS, TableConnector, Writing};
 use super::declared::declare_options;
 use super::{Accepts, Table, sink};
 use crate::problem::{PlanResult, refuse};
 use crate::row::layout::{Notation, Rules};
 use crate::row::types;
-use tidegate::connectors::Tls;
 use tidegate::prelude::*;
 use tidegate::stream::SinkHandle;
 
@@ -34,8 +33,10 @@ declare_options! { OPTIONS:
     TOKEN_URL = "oauth2-server-uri": Text;
     /// A fixed bearer token.
     TOKEN = "token": Secret;
-    /// A PEM file with the private authority of the catalog.
-    AUTHORITY = "ssl.ca.location": Text;
+    /// Signs requests with the keys of AWS for this service, such as `glue` or `s3tables`.
+    SIGNING_NAME = "rest.signing-name": Text;
+    /// The region for `rest.signing-name`.
+    SIGNING_REGION = "rest.signing-region": Text;
     /// Only `2`.
     VERSION = "format-version": Number or "2";
     /// Only `parquet`.
@@ -52,7 +53,8 @@ declare_options! { OPTIONS:
     OUTAGE_TIMEOUT = "outage-timeout": Time or "2 min";
 }
 
-pub const ICEBERG: Listed = Listed { name: "iceberg", options: &[OPTIONS], open };
+pub const ICEBERG: Listed =
+    Listed { name: "iceberg", options: &[OPTIONS, TLS_OPTIONS], open: &open };
 
 fn open(declared: Declaration<'_>) -> PlanResult<Box<dyn TableConnector>> {
     declared.check_options(&[])?;
@@ -76,6 +78,7 @@ fn open(declared: Declaration<'_>) -> PlanResult<Box<dyn TableConnector>> {
         .with_columns(
             table.columns.iter().map(|column| types::for_parquet(column, Some(UTC))).collect(),
         )
+        .tls(declared.tls()?.unwrap_or_default())
         .partition_by(partitions)
         .upsert_on(table.key_names());
 
@@ -90,7 +93,10 @@ fn open(declared: Declaration<'_>) -> PlanResult<Box<dyn TableConnector>> {
             SCOPE => sink.scope(&option.value),
             TOKEN_URL => sink.token_url(&option.value),
             TOKEN => sink.token(&option.value),
-            AUTHORITY => sink.tls(Tls::new().authority(&option.value)),
+            SIGNING_NAME | SIGNING_REGION => sink.sign_for(
+                &options.required(SIGNING_NAME)?.value,
+                &options.required(SIGNING_REGION)?.value,
+            ),
             ROLL_INTERVAL => sink.roll_every(option.duration()?),
             FILE_SIZE => sink.roll_bytes(option.bytes()?),
             OUTAGE_TIMEOUT => sink.outage_timeout(option.duration()?),

@@ -1,6 +1,8 @@
 //! The connectors `kafka` and `upsert-kafka`.
 
-use super::connector::{Abilities, Declaration, Listed, Reads, TableConnector, Writing};
+use super::connector::{
+    Abilities, Declaration, Listed, OUTAGE_OPTIONS, OUTAGE_TIMEOUT, Reads, TableConnector, Writing,
+};
 use super::declared::declare_options;
 use super::format::{Format, Kind};
 use super::messages::Codec;
@@ -14,6 +16,7 @@ use tidegate::operator::Clock;
 use tidegate::prelude::*;
 use tidegate::stream::SinkHandle;
 use tidegate_connectors::format::{Decoded, Decoder, FormatContext, Message};
+use tidegate_connectors::kafka::sink::KafkaSinkBuilder;
 use tidegate_connectors::kafka::source::{KafkaSourceBuilder, ValueOnly};
 use tidegate_connectors::kafka::{
     ConsumerRecord, DeliveryGuarantee, Deserializer, StartingOffsets,
@@ -50,9 +53,18 @@ declare_options! { OPTIONS:
     GUARANTEE = "sink.delivery-guarantee": Text or "at-least-once";
     /// The start of the transactional ids, which `exactly-once` needs. Each table has its own.
     ID_PREFIX = "sink.transactional-id-prefix": Text;
+    /// Lets `exactly-once` start from scratch or from an older checkpoint, although that repeats output.
+    ALLOW_REEMIT = "sink.allow-reemit": Flag;
+    /// The most output of a subtask between two checkpoints, for `exactly-once`.
+    TRANSACTION_SIZE = "sink.max-transaction-size": Size;
+    /// The folder for such output that is too much for memory.
+    SPILL_DIR = "sink.spill-dir": Text;
+    /// The most messages of a subtask that wait for the brokers.
+    UNACKNOWLEDGED = "sink.max-unacknowledged": Number;
 }
 
-pub const KAFKA: Listed = Listed { name: "kafka", options: &[OPTIONS], open };
+pub const KAFKA: Listed =
+    Listed { name: "kafka", options: &[OPTIONS, OUTAGE_OPTIONS], open: &open };
 pub const UPSERT_KAFKA: Listed = Listed { name: "upsert-kafka", ..KAFKA };
 
 /// The last two are changes already, so they are neither keys nor upserts.
@@ -191,6 +203,44 @@ impl Kafka {
             .filter_map(|option| Some((option.name.strip_prefix("properties.")?, option)))
     }
 
+    fn configured(&self, mut sink: KafkaSinkBuilder<Outgoing>) -> PlanResult<KafkaSink<Outgoing>> {
+        for option in &self.options.0 {
+            sink = match option.name.as_str() {
+                ALLOW_REEMIT => sink.allow_reemit(option.flag()?),
+                OUTAGE_TIMEOUT => sink.outage_timeout(option.duration()?),
+                SPILL_DIR => sink.spill_dir(&option.value),
+                TRANSACTION_SIZE => sink.max_epoch_bytes(option.bytes()?),
+                UNACKNOWLEDGED => sink.max_unacknowledged(option.number()?),
+                _ => sink,
+            };
+        }
+        for (name, option) in self.properties() {
+            sink = match name {
+                "bootstrap.servers" => sink.bootstrap_servers(&option.value),
+                "transaction.timeout.ms" => sink.transaction_timeout(option.duration()?),
+                "group.id" | "auto.offset.reset" | "isolation.level" => sink,
+                _ => sink.property(name, &option.value),
+            };
+        }
+
+        let guarantees = [
+            ("at-least-once", DeliveryGuarantee::AtLeastOnce),
+            ("exactly-once", DeliveryGuarantee::ExactlyOnce),
+            ("none", DeliveryGuarantee::None),
+        ];
+        sink = match self
+            .options
+            .read(GUARANTEE, |option| option.choice(&guarantees))?
+            .unwrap_or_default()
+        {
+            DeliveryGuarantee::ExactlyOnce => {
+                sink.exactly_once(&self.options.required(ID_PREFIX)?.value)
+            }
+            other => sink.delivery_guarantee(other),
+        };
+        Ok(sink.build().map_err(Error::from)?)
+    }
+
     fn source<D: Deserializer<Item: IntoChange>>(
         &self,
         mut source: KafkaSourceBuilder<D>,
@@ -200,11 +250,14 @@ impl Kafka {
         source = source
             .starting_offsets(self.start.clone())
             .bounded(self.is_bounded)
-            .on_error(self.value.on_error(&reading.on_error));
+            .on_error(self.value.rules.on_error(&reading.on_error));
         source = match self.options.get(TOPIC_PATTERN) {
             Some(pattern) => source.topic_pattern(&pattern.value),
             None => source.topics(self.options.required(TOPIC)?.value.split(';')),
         };
+        if let Some(timeout) = self.options.read(OUTAGE_TIMEOUT, Setting::duration)? {
+            source = source.outage_timeout(timeout);
+        }
         if let Some(interval) = self.options.read(DISCOVERY_INTERVAL, Setting::duration)? {
             source = source.discovery_interval((!interval.is_zero()).then_some(interval));
         }
@@ -299,6 +352,10 @@ impl TableConnector for Kafka {
     }
 
     fn write(&self, Writing { table, rows, skipped, .. }: Writing<'_>) -> PlanResult<SinkHandle> {
+        for format in self.key.iter().map(|(format, _)| format).chain([&self.value]) {
+            format.check_writable(&[])?;
+        }
+
         let (layout, rows) = match self.value.kind {
             Kind::DebeziumJson => table.envelopes(rows, &self.value, skipped),
             _ => (table.written_layout(&self.value_columns, skipped, &self.value.rules), rows),
@@ -326,36 +383,11 @@ impl TableConnector for Kafka {
                 _ => Clock::System.now().0,
             });
 
-        for (name, option) in self.properties() {
-            sink = match name {
-                "bootstrap.servers" => sink.bootstrap_servers(&option.value),
-                "transaction.timeout.ms" => sink.transaction_timeout(option.duration()?),
-                "group.id" | "auto.offset.reset" | "isolation.level" => sink,
-                _ => sink.property(name, &option.value),
-            };
-        }
-
-        let guarantees = [
-            ("at-least-once", DeliveryGuarantee::AtLeastOnce),
-            ("exactly-once", DeliveryGuarantee::ExactlyOnce),
-            ("none", DeliveryGuarantee::None),
-        ];
-        sink = match self
-            .options
-            .read(GUARANTEE, |option| option.choice(&guarantees))?
-            .unwrap_or_default()
-        {
-            DeliveryGuarantee::ExactlyOnce => {
-                sink.exactly_once(&self.options.required(ID_PREFIX)?.value)
-            }
-            other => sink.delivery_guarantee(other),
-        };
-
         let messages = rows.map(|change| Outgoing {
             is_deletion: change.after.is_none(),
             row: change.after.or(change.before).unwrap_or_default(),
         });
-        Ok(messages.hidden().sink("sink", sink.build().map_err(Error::from)?))
+        Ok(messages.hidden().sink("sink", self.configured(sink)?))
     }
 }
 

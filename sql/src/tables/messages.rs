@@ -59,11 +59,14 @@ impl Codec {
             Kind::Raw => {
                 refuse!("the format 'raw' needs a single column of the type STRING or BYTES")
             }
-            Kind::Csv => Inner::Csv(
-                CsvRow::new(columns.iter().map(|column| column.name()))
-                    .delimiter(format.delimiter.unwrap_or(b','))
-                    .into(),
-            ),
+            Kind::Csv => {
+                let mut rows = CsvRow::new(columns.iter().map(|column| column.name()))
+                    .delimiter(format.delimiter.unwrap_or(b','));
+                if let Some(dialect) = format.csv_dialect()? {
+                    rows = rows.read_with(|_| dialect);
+                }
+                Inner::Csv(rows.into())
+            }
             Kind::Avro => {
                 Inner::Avro(Avro::plain(&avro_schema(ReadWith::OwnSchema)).skip_type_check().into())
             }

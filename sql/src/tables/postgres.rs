@@ -1,19 +1,26 @@
 //! Tables of PostgreSQL: `jdbc` writes them, reads them once or looks rows up, and `postgres-cdc` follows their changes.
 
-use super::connector::{Abilities, Declaration, Listed, Reads, TableConnector, Writing};
+mod lookup;
+mod scan;
+
+use super::connector::{
+    Abilities, Declaration, Listed, OUTAGE_OPTIONS, Reads, TableConnector, Writing,
+};
 use super::declared::declare_options;
-use super::lookup::{Finder, LookupTable};
-use super::postgres_scan::Scan;
+use super::lookup::{LOOKUP_OPTIONS, LookupTable, RowFinder, settings_of};
 use super::source::{Matching, Reading};
 use super::{Accepts, Rows, Table, sink};
 use crate::options::Options;
 use crate::problem::{PlanResult, refuse};
 use crate::row::layout::{KeyRow, Layout, Notation, Rules, TableRow};
 use arrow::datatypes::{DataType, Fields};
+use lookup::InDatabase;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use scan::Scan;
 use std::sync::Arc;
 use tidegate::prelude::*;
 use tidegate::stream::SinkHandle;
+use tidegate_connectors::kit::lookup::LookupClient;
 use tidegate_connectors::postgres::Queries;
 
 declare_options! { OPTIONS:
@@ -40,18 +47,20 @@ declare_options! { LOG_OPTIONS:
     SLOT = "slot.name": Text;
     /// The publication with the table. By default, it has the name of the slot.
     PUBLICATION = "publication.name": Text;
+    /// Reads all rows again if the log since the checkpoint is lost. That misses the deletions in it.
+    RESTART_SNAPSHOT = "scan.restart-snapshot": Flag or "false";
 }
 
 pub const JDBC: Listed = Listed {
     name: "jdbc",
-    options: &[OPTIONS],
-    open: |declared| Ok(Box::new(Postgres::of_jdbc(&declared)?)),
+    options: &[OPTIONS, OUTAGE_OPTIONS, LOOKUP_OPTIONS],
+    open: &|declared| Ok(Box::new(Postgres::of_jdbc(declared)?)),
 };
 
 pub const POSTGRES_CDC: Listed = Listed {
     name: "postgres-cdc",
-    options: &[OPTIONS, LOG_OPTIONS],
-    open: |declared| Ok(Box::new(Postgres::of_log(&declared)?)),
+    options: &[OPTIONS, LOG_OPTIONS, OUTAGE_OPTIONS],
+    open: &|declared| Ok(Box::new(Postgres::of_log(&declared)?)),
 };
 
 /// A table in a database.
@@ -61,10 +70,13 @@ pub struct Postgres {
     /// The replication slot, if it is followed.
     slot: Option<String>,
     publication: Option<String>,
+    restarts_snapshot: bool,
+    outage_timeout: Option<Duration>,
+    lookups: LookupSettings,
 }
 
 impl Postgres {
-    fn of_jdbc(declared: &Declaration<'_>) -> PlanResult<Self> {
+    fn of_jdbc(mut declared: Declaration<'_>) -> PlanResult<Self> {
         declared.check_options(&[])?;
         let options = declared.options;
         Ok(Postgres {
@@ -72,6 +84,9 @@ impl Postgres {
             table: options.required(TABLE)?.value.clone(),
             slot: None,
             publication: None,
+            restarts_snapshot: false,
+            outage_timeout: declared.outage_timeout()?,
+            lookups: settings_of(&mut declared)?,
         })
     }
 
@@ -95,6 +110,9 @@ impl Postgres {
             table: schema + &options.required(TABLE)?.value,
             slot: Some(options.required(SLOT)?.value.clone()),
             publication: options.text(PUBLICATION),
+            restarts_snapshot: options.required(RESTART_SNAPSHOT)?.flag()?,
+            outage_timeout: declared.outage_timeout()?,
+            lookups: LookupSettings::new(),
         })
     }
 
@@ -152,6 +170,11 @@ impl TableConnector for Postgres {
         let layout = reading.layout(&reading.table.physical(), &rules, Matching::ByName);
         let source = layout.during(|| PostgresSource::<KeyRow, TableRow>::table(&self.table));
         let source = self.publication.iter().fold(source, |source, name| source.publication(name));
+        let source = self
+            .outage_timeout
+            .into_iter()
+            .fold(source, |source, time| source.outage_timeout(time));
+        let source = if self.restarts_snapshot { source.restart_snapshot() } else { source };
         Ok(reading
             .with(layout, source.url(&self.url).slot(slot).on_error(reading.on_error.clone())))
     }
@@ -163,6 +186,7 @@ impl TableConnector for Postgres {
             .url(&self.url)
             .columns(layout.names.iter().copied())
             .upsert_on(key);
+        let sink = self.outage_timeout.into_iter().fold(sink, PostgresSink::outage_timeout);
 
         Ok(if table.key.is_empty() {
             sink::records(rows, layout).sink("sink", sink)
@@ -171,8 +195,9 @@ impl TableConnector for Postgres {
         })
     }
 
-    fn finder(&self, lookup: Arc<LookupTable>) -> Result<Finder> {
-        lookup.in_database(self)
+    fn finder(&self, lookup: LookupTable) -> PlanResult<RowFinder> {
+        let settings = self.lookups.clone().on_error(lookup.on_error.clone());
+        Ok(Arc::new(LookupClient::new(InDatabase::new(self, lookup), settings)))
     }
 }
 

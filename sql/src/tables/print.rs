@@ -16,7 +16,7 @@ declare_options! { OPTIONS:
 pub const PRINT: Listed = Listed {
     name: "print",
     options: &[OPTIONS],
-    open: |declared| {
+    open: &|declared| {
         declared.check_options(&[])?;
         let prefix = declared.options.text(IDENTIFIER).map(|identifier| identifier + "> ");
         Ok(Box::new(Printed { prefix: prefix.unwrap_or_default() }))
@@ -26,7 +26,7 @@ pub const PRINT: Listed = Listed {
 pub const BLACKHOLE: Listed = Listed {
     name: "blackhole",
     options: &[OPTIONS],
-    open: |declared| {
+    open: &|declared| {
         declared.check_options(&[])?;
         Ok(Box::new(BlackHole))
     },

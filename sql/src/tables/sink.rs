@@ -109,3 +109,21 @@ pub(super) fn changes(rows: Rows, layout: &'static Layout) -> DataStream<Change<
     });
     changes.hidden().boxed()
 }
+
+/// Returns the changes for a store: each has the columns of the primary key as its key, and `columns` in its new row.
+pub(super) fn upserts(
+    writing: Writing<'_>,
+    columns: &[usize],
+    rules: &Rules,
+) -> DataStream<Change<TableRow, TableRow>> {
+    let Writing { table, rows, skipped, .. } = writing;
+    let key = table.written_layout(&table.key, skipped, rules);
+    let layout = table.written_layout(columns, skipped, rules);
+
+    let changes = rows.map(move |change| Change {
+        key: key.row(change.row().iter().cloned().collect()),
+        before: None,
+        after: change.after.map(|row| layout.row(row)),
+    });
+    changes.hidden().boxed()
+}

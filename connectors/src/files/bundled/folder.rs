@@ -5,6 +5,7 @@ use crate::files::sink::create_folder;
 use crate::files::sink::part_files::{folder_of, remove, sync_folder};
 use crate::files::source::objects::is_object;
 use crate::files::source::plan::{is_data, list_folder};
+use crate::kit::advice::REPLACE_OUTPUT;
 use crate::kit::bucket::{Bucket, explained, failure};
 use crate::kit::bundle::Progress;
 use std::fs::{self, File};
@@ -110,8 +111,7 @@ impl Folder {
             return Ok(());
         };
         Err(Error::user(format_args!(
-            "{} has output of an earlier run, such as {part}: continue that run with --restore, name another folder, or set \
-             .overwrite(true) to replace it",
+            "{} has output of an earlier run, such as {part}: continue that run with --restore, name another folder, or {REPLACE_OUTPUT}",
             self.root
         )))
     }

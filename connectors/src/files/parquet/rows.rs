@@ -2,6 +2,7 @@
 
 use crate::files::bundled::Partitioner;
 use crate::format::columns::blocks::Batches;
+use crate::kit::advice::SET_DEAD_LETTERS;
 use crate::kit::bundle::{Gather, Pack, Partitions, Rows, SEGMENT_BYTES};
 use crate::kit::dead_letters::{BadRecords, OnError};
 use arrow_array::RecordBatch;
@@ -140,8 +141,7 @@ impl<T: Serialize + DeserializeOwned, P> ArrowRows<T, P> {
     fn reject(&mut self, record: &T, reason: &str) -> Result {
         let Some(bad) = &mut self.bad else {
             return Err(Error::user(format_args!(
-                "a record can't be written to {}: {reason}; to continue without such records, set \
-                 .on_error(DeadLetters::file(..))",
+                "a record can't be written to {}: {reason}; to continue without such records, {SET_DEAD_LETTERS}",
                 self.target
             ))
             .without_record());

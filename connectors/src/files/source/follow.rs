@@ -15,6 +15,7 @@ use super::read_options::ReadOptions;
 use super::text::line_end::LineEnd;
 use crate::files::identity::{self, Identity, Stamp};
 use crate::files::read_positions::{self, ReadPosition};
+use crate::kit::advice::FOLLOW;
 use followed::{Arrival, Followed};
 use search::Search;
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -58,10 +59,10 @@ pub(crate) fn restore(
     for split in saved {
         let mut split = read_positions::decode(split)?;
         if split.range.is_some() {
-            return Err(Error::user(
+            return Err(Error::user(format!(
                 "the checkpoint was taken while the files were read in ranges, once; they can't be \
-                 followed from there: leave out .follow(), or start without the checkpoint",
-            ));
+                 followed from there: leave out {FOLLOW}, or start without the checkpoint"
+            )));
         }
 
         if split.identity.is_none() {
@@ -238,7 +239,7 @@ impl<'a> Follower<'a> {
                     known.stop_at_cut(error);
                     return Ok(true);
                 }
-                Err(error) => return Err(error.into()),
+                Err(error) => return Err(error),
             }
         }
 
@@ -289,7 +290,7 @@ fn open(
             Ok(Some(file))
         }
         // Only an unchanged stamp tells an unreadable file from a replaced one, which may have got the same inode.
-        Err(error) if Stamp::of(&known.split.path) == Some(seen) => Err(error.into()),
+        Err(error) if Stamp::of(&known.split.path) == Some(seen) => Err(error),
         _ => Ok(None),
     }
 }

@@ -12,6 +12,7 @@ use super::reader::FileReader;
 use super::text::cutter::Rules;
 use super::text::line_end::LineEnd;
 use crate::format::text::{Format, Framing};
+use crate::kit::advice::ENCODING;
 use encoding_rs::Encoding;
 use std::fs::File;
 use std::sync::Arc;
@@ -58,7 +59,7 @@ impl<F: Format> FileSource<F> {
         let encoding = self.encoding.as_ref().map(|name| {
             Encoding::for_label_no_replacement(name.as_bytes()).ok_or_else(|| {
                 Error::user(format_args!(
-                    "unknown encoding '{name}' in .encoding(..): expected a name such as 'windows-1252', \
+                    "unknown encoding '{name}' in {ENCODING}: expected a name such as 'windows-1252', \
                      'iso-8859-2', 'shift_jis' or 'utf-16le'"
                 ))
             })

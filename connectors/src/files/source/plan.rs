@@ -9,6 +9,7 @@ use super::text::line_end::LineEnd;
 use crate::files::identity::Identity;
 use crate::files::read_positions::ReadPosition;
 use crate::format::compression::Compression;
+use crate::kit::advice::ENCODING;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ffi::OsStr;
 use std::io::ErrorKind;
@@ -80,7 +81,7 @@ impl Split {
 
         if options.encoding.is_some() && form()?.encoding.is_some() {
             return Err(Error::user(format_args!(
-                "can't continue {} with .encoding(..): until the checkpoint, several subtasks have read ranges of \
+                "can't continue {} with {ENCODING}: until the checkpoint, several subtasks have read ranges of \
                  it as UTF-8 text; start without the checkpoint",
                 self.path.display()
             )));

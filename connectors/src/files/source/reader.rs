@@ -9,6 +9,7 @@ use super::text::form::Form;
 use super::text::header;
 use crate::files::read_positions::ReadPositions;
 use crate::format::text::{Bad, Format, Framing};
+use crate::kit::advice::{MAX_RECORD_BYTES, WESTERN_ENCODING};
 use crate::kit::dead_letters::BadRecords;
 use crate::kit::reader_thread::Received;
 use std::collections::HashSet;
@@ -340,7 +341,7 @@ impl<F: Format> FileReader<F> {
 
 #[cold]
 fn too_long(length: u64, max: usize) -> String {
-    format!("it has {length} bytes, more than the {max} of .max_record_bytes(..)")
+    format!("it has {length} bytes, more than the {max} of {MAX_RECORD_BYTES}")
 }
 
 #[cold]
@@ -363,7 +364,7 @@ fn name_encoding(reason: &str, form: Form) -> String {
         Some(encoding) => format!("{before}not {} text{after}", encoding.name()),
         None => format!(
             "{before}{NOT_TEXT}{after}; if it has another encoding, name that with \
-             .encoding(\"windows-1252\")"
+             {WESTERN_ENCODING}"
         ),
     }
 }

@@ -1,6 +1,7 @@
 //! Blocking requests to a schema registry. If one of its URLs doesn't answer, the next one gets the request.
 
 use crate::kit::Tls;
+use crate::kit::advice::REGISTRY_LOGIN;
 use crate::kit::http::{client_for, root_cause, unusable};
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Url, blocking};
@@ -125,7 +126,7 @@ impl Settings {
                 "{start} does not answer: {reason}; start it, or correct its URL"
             )),
             Failure::Rejected(status @ (401 | 403), reason) => Error::user(format_args!(
-                "{start} answers {status}: {reason}; check .basic_auth(..) or .bearer_token(..), and their rights"
+                "{start} answers {status}: {reason}; check {REGISTRY_LOGIN}, and their rights"
             )),
             Failure::Rejected(status, reason) => {
                 Error::user(format_args!("{start} answers {status}: {reason}"))

@@ -5,6 +5,7 @@ use super::fetcher::{Key, Lookup};
 use super::ids::{Framed, IdPlace, Part, SchemaId};
 use super::{RegisteredSchema, SchemaRegistry, Subject};
 use crate::format::{Decoded, FormatContext, Message};
+use crate::kit::advice::REGISTRY_TIMEOUT;
 use crate::kit::outage::{ExternalSystem, Outage};
 use std::sync::Arc;
 use tidegate_engine::build::OpenContext;
@@ -16,7 +17,7 @@ use tidegate_engine::waker::Waker;
 const REGISTRY: ExternalSystem = ExternalSystem {
     name: "the schema registry",
     no_server: "no schema registry at",
-    timeout_option: "SchemaRegistry::outage_timeout(..)",
+    timeout_option: REGISTRY_TIMEOUT,
 };
 
 /// The schemas that a subtask has seen, each prepared as `P` for its format.

@@ -4,6 +4,7 @@ use super::client::{Failure, Request, Settings};
 use super::ids::Part;
 use super::{RegisteredSchema, SchemaRegistry};
 use crate::format::FormatContext;
+use crate::kit::advice::REGISTER;
 use crate::mapping::names::FieldNames;
 use crate::mapping::short_name;
 use crate::mapping::type_fields::fields_at;
@@ -48,8 +49,8 @@ impl Registration {
             ))
         };
         let topic = || format.topic.ok_or_else(|| missing("a single topic"));
-        let record =
-            || record.ok_or_else(|| missing("a valid schema with a name in .register(..)"));
+        let named_schema = format!("a valid schema with a name in {REGISTER}");
+        let record = || record.ok_or_else(|| missing(&named_schema));
 
         Ok(match &self.subject {
             Subject::Topic => format!("{}-{}", topic()?, Part::new(format.is_key).name),
@@ -76,9 +77,9 @@ impl Registration {
         let failed = |failure| match failure {
             Failure::Rejected(404, _) if self.schema.is_none() => settings.error(
                 &action,
-                &Failure::Invalid(
-                    "has no such subject; create it there, or with .register(..)".to_owned(),
-                ),
+                &Failure::Invalid(format!(
+                    "has no such subject; create it there, or with {REGISTER}"
+                )),
             ),
             failure => settings.error(&action, &failure),
         };

@@ -11,6 +11,7 @@ use super::separator::{self, NeededColumns};
 use super::split::Dialect;
 use super::time_rules::{RulesError, TimeRules};
 use super::{Bad, Format, Framing, utf8};
+use crate::kit::advice::NO_QUOTING;
 use crate::mapping::names::{self, FieldNames};
 use options::Options;
 use serde::de::DeserializeOwned;
@@ -389,7 +390,9 @@ impl<T: DeserializeOwned + 'static> Format for Csv<T> {
             return Ok(());
         }
 
-        let misquoted = "a quote in its header is not closed; is it a CSV file? If quotes are ordinary characters, set .quoting(false)";
+        let misquoted = format!(
+            "a quote in its header is not closed; is it a CSV file? If quotes are ordinary characters, set {NO_QUOTING}"
+        );
         let columns = self.dialect.fields_of(text).map_err(|_| Bad::File(misquoted.to_owned()))?;
         self.set_header(columns);
         self.check_header(text, delimiter.is_some());

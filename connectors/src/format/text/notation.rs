@@ -1,8 +1,10 @@
 //! The ways in which a CSV file writes numbers and missing values.
 
+use crate::kit::advice::{DECIMAL_COMMA, DECIMAL_COMMA_AND_THOUSANDS, DECIMAL_POINT, THOUSANDS};
 use crate::mapping::names::warn_once;
 use crate::mapping::short_text::ShortText;
 use std::fmt::{self, Write};
+use std::ops::Deref;
 use std::sync::Once;
 
 /// The texts that databases, R and spreadsheets write for a missing value, in lower case.
@@ -40,7 +42,7 @@ impl Notation {
             && GROUPED.translate(field).is_some()
         {
             let warning = format!(
-                "'{field}' is read with a decimal point; if that separates thousands, set {}, and otherwise .decimal_comma(false)",
+                "'{field}' is read with a decimal point; if that separates thousands, set {}, and otherwise {DECIMAL_POINT}",
                 GROUPED.options()
             );
             WARNING.call_once(|| warn_once(Some(warning)));
@@ -57,8 +59,10 @@ impl Notation {
     }
 }
 
+/// The way in which numbers are written.
+#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(super) struct Numbers {
+pub struct Numbers {
     pub has_decimal_comma: bool,
     pub thousands_separator: Option<char>,
 }
@@ -80,7 +84,8 @@ impl Numbers {
                 if separator == self.point() || separator.is_alphanumeric() || separator == '-' =>
             {
                 Err(format!(
-                    "invalid .thousands_separator({separator:?}): it has another meaning in numbers; a point needs .decimal_comma(true)"
+                    "invalid {}: it has another meaning in numbers; a point needs {DECIMAL_COMMA}",
+                    THOUSANDS.with(separator)
                 ))
             }
             _ => Ok(()),
@@ -88,7 +93,7 @@ impl Numbers {
     }
 
     /// Returns a number as Rust writes it; `None` if a point or a separator is in the wrong place.
-    pub fn translate(self, field: &str) -> Option<ShortText> {
+    pub fn translate(self, field: &str) -> Option<impl Deref<Target = str> + use<>> {
         let (whole, fraction) = field.split_once(self.point()).unwrap_or((field, ""));
         let is_separator = |c: char| Some(c) == self.thousands_separator;
 
@@ -134,10 +139,12 @@ impl Numbers {
     }
 
     fn options(self) -> String {
-        let comma = if self.has_decimal_comma { ".decimal_comma(true)" } else { "" };
         match self.thousands_separator {
-            Some(separator) => format!("{comma}.thousands_separator({separator:?})"),
-            None => comma.to_owned(),
+            Some(separator) if self.has_decimal_comma => {
+                DECIMAL_COMMA_AND_THOUSANDS.with(separator)
+            }
+            Some(separator) => THOUSANDS.with(separator),
+            None => DECIMAL_COMMA.to_string(),
         }
     }
 }

@@ -141,3 +141,11 @@ pub(super) fn unquoted_separators(header: &str) -> Vec<u8> {
     };
     b",".iter().chain(SEPARATORS).copied().filter(is_used).collect()
 }
+
+/// Returns the likeliest separator of a file whose columns are unknown. Of two that are equally frequent, the more usual one wins.
+pub fn most_used_separator(header: &str) -> u8 {
+    let count = |separator: &u8| {
+        header.split('"').step_by(2).flat_map(str::bytes).filter(|byte| byte == separator).count()
+    };
+    b",".iter().chain(SEPARATORS).copied().rev().max_by_key(count).unwrap_or(b',')
+}

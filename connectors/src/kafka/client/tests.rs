@@ -44,7 +44,9 @@ fn an_error_names_the_invalid_property() {
 
 #[test]
 fn aliases_stand_for_the_same_property() {
-    for (alias, name) in ALIASES.iter().filter(|(_, name)| *name != "bootstrap.servers") {
+    // Only a whole login may have those of OIDC.
+    let stands_alone = |name: &str| name != "bootstrap.servers" && !name.contains("oauthbearer");
+    for (alias, name) in ALIASES.iter().filter(|(_, name)| stands_alone(name)) {
         let values = match *name {
             "compression.type" => ["none", "gzip"],
             "enable.auto.commit" => ["false", "true"],

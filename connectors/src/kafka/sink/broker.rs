@@ -9,6 +9,7 @@ use super::requests::Requests;
 use super::settings::SinkSettings;
 use super::topic;
 use crate::kafka::outage::Outage;
+use crate::kit::advice::TRANSACTION_TIMEOUT;
 use crate::kit::client::{MAX_RETRY_DELAY, retry_delay};
 use rdkafka::error::KafkaError;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
@@ -260,7 +261,7 @@ impl KafkaInstance {
         let reason = match code {
             Some(Code::InvalidTransactionTimeout) => format!(
                 "the broker refuses a transaction timeout of {:?}: its transaction.max.timeout.ms is less \
-                 (15 minutes by default); choose a shorter one with .transaction_timeout(..)",
+                 (15 minutes by default); choose a shorter one with {TRANSACTION_TIMEOUT}",
                 self.broker.settings.transaction_timeout
             ),
             Some(Code::TransactionalIdAuthorizationFailed) => {

@@ -6,6 +6,7 @@ use super::protocol::{CommitError, Marker, Markers};
 use super::summary::{SEARCHED_OFFSETS, SUMMARY_DISTANCE, Summary};
 use crate::kafka::client_errors::ClientErrors;
 use crate::kafka::config::Config;
+use crate::kit::advice::ALLOW_REEMIT;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
 use rdkafka::message::{BorrowedMessage, Message};
@@ -321,7 +322,7 @@ impl Progress {
         Error::user(format_args!(
             "the progress topic '{}' ends at offset {end}, and had been read to {next}: it was deleted, and what was \
              committed can't be told any more. Only Tidegate may change it; restore the newest checkpoint with \
-             .allow_reemit(true)",
+             {ALLOW_REEMIT}",
             self.topic
         ))
     }

@@ -3,6 +3,7 @@
 use super::formats::FieldEncoder;
 use super::record::{KafkaRecord, MAX_HEADERS};
 use super::settings::{MAX_TOPIC_NAME_LENGTH, SinkSettings, is_in_topic_names};
+use crate::kit::advice::CHOOSE_TIMESTAMP;
 use std::sync::Arc;
 use tidegate_engine::observe::RecordTap;
 use tidegate_engine::time::Timestamp;
@@ -220,7 +221,7 @@ impl<T: 'static> Encoder<T> {
 fn unsendable(millis: i64) -> String {
     format!(
         "its timestamp is {millis} ms, and only those from {MIN_TIMESTAMP} ms after the beginning of 1970 can be \
-         sent; choose another one with .timestamp(..), or send the nearest one with .clamp_timestamps()"
+         sent; {CHOOSE_TIMESTAMP}"
     )
 }
 

@@ -3,6 +3,7 @@
 use crate::kafka::client::{ClientSettings, KafkaError};
 use crate::kafka::config::Config;
 use crate::kafka::outage::{self, STATISTICS_INTERVALS, STATISTICS_PURPOSE};
+use crate::kit::advice::{ID_PREFIX, NO_GUARANTEE, OUTAGE_TIMEOUT};
 use rdkafka::producer::BaseProducer;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -270,9 +271,9 @@ impl SinkSettings {
             ));
         }
         if self.outage_timeout.is_zero() {
-            return Err(KafkaError::Missing(
-                ".outage_timeout(..) of nothing gives up before any broker can answer",
-            ));
+            return Err(KafkaError::missing(format!(
+                "{OUTAGE_TIMEOUT} of nothing gives up before any broker can answer"
+            )));
         }
         if self.partitioner.is_some() && self.client.get("partitioner").is_some() {
             let why = "the partitioner is set with .partitioner(..) as well";
@@ -293,8 +294,10 @@ impl SinkSettings {
 
     fn check_acknowledged(&self) -> Result<Config, KafkaError> {
         if self.acks() == Some("0") {
-            let why = "without acknowledgements nothing is known to arrive; use \
-                       .delivery_guarantee(DeliveryGuarantee::None) if that is meant";
+            let why = format!(
+                "without acknowledgements nothing is known to arrive; use \
+                       {NO_GUARANTEE} if that is meant"
+            );
             return Err(KafkaError::property("acks", why));
         }
         self.producer()
@@ -302,9 +305,9 @@ impl SinkSettings {
 
     fn check_transactions(&self) -> Result<Config, KafkaError> {
         if self.prefix.is_empty() {
-            return Err(KafkaError::Missing(
-                "exactly-once needs a transactional id prefix: .exactly_once(\"my-job\")",
-            ));
+            return Err(KafkaError::missing(format!(
+                "exactly-once needs a transactional id prefix: {ID_PREFIX}"
+            )));
         }
         if self.has_weak_acks() {
             return Err(KafkaError::property("acks", "exactly-once needs 'all'"));

@@ -3,6 +3,7 @@
 //! need it, because checkpoints contain copies.
 
 use super::committable::{About, Committable, HEADER, Segment, Segments};
+use crate::kit::advice::SPILL_DIR;
 use crate::kit::failpoints::failpoint;
 use crate::kit::writer_thread::BlockingWriter;
 use std::collections::{BTreeMap, VecDeque};
@@ -69,7 +70,7 @@ impl Read for SegmentReader {
 fn unwritable(folder: &Path, error: &io::Error) -> Error {
     Error::external(format_args!(
         "output for Kafka that is too much for memory can't be written to {}: {error}; free some space there, or \
-         choose another folder with .spill_dir(..)",
+         choose another folder with {SPILL_DIR}",
         folder.display()
     ))
 }

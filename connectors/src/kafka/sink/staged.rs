@@ -3,6 +3,7 @@
 use super::committable::{About, Committable, HEADER, Owner};
 use super::settings::SinkSettings;
 use super::spill::{Closed, Spilled, Spiller};
+use crate::kit::advice::MAX_EPOCH_BYTES;
 use crate::kit::writer_thread::WriterThread;
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -267,6 +268,6 @@ impl Staged {
 fn too_much(bytes: u64) -> Error {
     Error::user(format_args!(
         "a subtask's output between two checkpoints has more than {bytes} bytes; take checkpoints more often, \
-         give the sink more subtasks, or raise .max_epoch_bytes(..)"
+         give the sink more subtasks, or raise {MAX_EPOCH_BYTES}"
     ))
 }

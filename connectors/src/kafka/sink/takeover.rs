@@ -8,6 +8,7 @@
 use super::committable::{Committable, Owner, Segments};
 use super::committer::{reach_failpoint, taken_over};
 use super::protocol::{Broker, CommitError, Instance, Marker, Markers};
+use crate::kit::advice::ALLOW_REEMIT;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use tidegate_engine::error::{Error, Result};
@@ -259,7 +260,7 @@ fn checkpoint_too_old(restored: u64, newest: u64) -> Error {
     Error::user(format_args!(
         "the job resumes from checkpoint {restored}, and its output up to checkpoint {newest} is in Kafka \
          already: what lies between would be there twice. Restore the newest checkpoint, or allow it with \
-         .allow_reemit(true)"
+         {ALLOW_REEMIT}"
     ))
 }
 
@@ -268,7 +269,7 @@ fn started_from_scratch(newest: u64) -> Error {
     Error::user(format_args!(
         "the job begins from scratch, and its output up to checkpoint {newest} is in Kafka already: all of it would \
          be there twice. Restore the newest checkpoint, give another job another transactional id prefix, or allow \
-         it with .allow_reemit(true)"
+         it with {ALLOW_REEMIT}"
     ))
 }
 
@@ -277,7 +278,7 @@ fn marker_missing(slot: u32) -> Error {
     Error::user(format_args!(
         "the checkpoint holds output for Kafka, and the progress topic knows nothing of subtask {slot}: \
          whether that output was committed can't be told. Was the topic deleted, or is this another \
-         cluster or another transactional id? Send it (again) with .allow_reemit(true)"
+         cluster or another transactional id? Send it (again) with {ALLOW_REEMIT}"
     ))
 }
 
@@ -286,6 +287,6 @@ fn checkpoint_superseded(restored: u64) -> Error {
     Error::user(format_args!(
         "checkpoint {restored} was taken by a run of the job that another run has taken over from since: \
          its output may be in Kafka already. Restore a checkpoint of the later run, or allow it with \
-         .allow_reemit(true)"
+         {ALLOW_REEMIT}"
     ))
 }

@@ -8,6 +8,7 @@ use super::settings::{ConsumerPreset, EventTime, StartingOffsets, Topics};
 use super::{DEFAULT_DISCOVERY_INTERVAL, DEFAULT_START_TIMEOUT, KafkaSource};
 use crate::kafka::client::{ClientSettings, KafkaError, Sasl, Tls};
 use crate::kafka::outage::{self, STATISTICS_INTERVALS, STATISTICS_PURPOSE};
+use crate::kit::advice::{NAMED_GROUP, OUTAGE_TIMEOUT};
 use crate::kit::dead_letters::OnError;
 use regex_lite::Regex;
 use std::time::Duration;
@@ -363,9 +364,9 @@ impl<D: Deserializer> KafkaSourceBuilder<D> {
             ));
         }
         if self.outage_timeout.is_zero() {
-            return Err(KafkaError::Missing(
-                ".outage_timeout(..) of nothing gives up before any broker can answer",
-            ));
+            return Err(KafkaError::missing(format!(
+                "{OUTAGE_TIMEOUT} of nothing gives up before any broker can answer"
+            )));
         }
 
         // librdkafka assigns partitions only to consumers with a group, even if they never commit to it.
@@ -375,9 +376,7 @@ impl<D: Deserializer> KafkaSourceBuilder<D> {
         }
         config.set("group.id", group);
         if self.starting == StartingOffsets::Group && self.group_id.is_none() {
-            return Err(KafkaError::Missing(
-                "StartingOffsets::Group needs the group whose offsets are meant: add .group_id(\"..\")",
-            ));
+            return Err(KafkaError::missing(NAMED_GROUP));
         }
 
         Ok(KafkaSource {

@@ -2,6 +2,7 @@
 //! show the group's lag.
 
 use super::split::Split;
+use crate::kit::advice::GROUP_ID;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::{Offset, TopicPartitionList};
 use std::collections::VecDeque;
@@ -38,7 +39,7 @@ impl GroupAccess {
             tracing::warn!(
                 group = self.name(),
                 "could not use the consumer group: this client has no right to it; reading continues, but tools can't \
-                 show the lag; grant READ on the group, or name another one with .group_id(..)"
+                 show the lag; grant READ on the group, or name another one with {GROUP_ID}"
             );
         }
         is_first

@@ -95,7 +95,7 @@ impl Oidc {
         let unanswered = |error: reqwest::Error| {
             let cause = root_cause(&error.without_url());
             let advice = if cause.contains("certificate") {
-                "name its authority with 'https.ca.location' or Oidc::tls(..)"
+                "name its authority with 'https.ca.location', or Oidc::tls(..) in Rust"
             } else {
                 "check its URL"
             };

@@ -2,6 +2,7 @@
 
 use super::committable::find_bundles;
 use super::{Bundle, Cause, Committable, Segment, Target};
+use crate::kit::advice::OUTAGE_TIMEOUT;
 use crate::kit::client::Client;
 use crate::kit::failpoints::failpoint;
 use crate::kit::outage::{ExternalSystem, Outage};
@@ -16,7 +17,7 @@ use tidegate_engine::sink::Inherited;
 const TARGET: ExternalSystem = ExternalSystem {
     name: "the target of a sink",
     no_server: "nothing at",
-    timeout_option: ".outage_timeout(..)",
+    timeout_option: OUTAGE_TIMEOUT,
 };
 
 /// A subtask's handle to the thread. Dropping it stops the thread after its current request.

@@ -5,11 +5,12 @@ use super::position::Identity;
 use super::replica_identity::{
     GENERATED_VERSION, Generated, UNLESS_SUBSCRIBED, prepare_full_identity,
 };
-use super::rows::{RowType, Shape};
 use super::server::check_server;
-use super::values::Kinds;
+use crate::kit::advice::RESTART_SNAPSHOT;
 use crate::postgres::connection::Session;
 use crate::postgres::failure::Failure;
+use crate::postgres::kinds::Kinds;
+use crate::postgres::shape::{RowType, Shape};
 use crate::postgres::statements::quote_table;
 use postgres::types::Type;
 use tidegate_engine::error::Error;
@@ -47,7 +48,7 @@ pub(super) struct Catalog {
 impl Catalog {
     pub fn load(session: &mut Session, settings: &Settings) -> Result<Self, Failure> {
         let counts_generated = check_server(session, settings)? >= GENERATED_VERSION;
-        let kinds = Kinds::load(session)?;
+        let kinds = Kinds::load(session.client()?)?;
 
         let mut catalog = Catalog { tables: Vec::new(), kinds, counts_generated };
         for (number, (name, row_type)) in settings.tables.iter().enumerate() {
@@ -143,7 +144,7 @@ pub(super) fn gap(settings: &Settings, reason: &str) -> Error {
         return Error::external(format_args!("could not {}: {reason}", settings.action()));
     }
     let reason = format!(
-        "{reason}, so changes may be missing; start the job from scratch, or set .restart_snapshot(), which reads all rows again but \
+        "{reason}, so changes may be missing; start the job from scratch, or set {RESTART_SNAPSHOT}, which reads all rows again but \
          misses deletions"
     );
     settings.refuse(reason)

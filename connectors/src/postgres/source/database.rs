@@ -1,6 +1,7 @@
 //! The access of one of the source's threads to the database.
 
 use super::Settings;
+use crate::kit::advice::OUTAGE_TIMEOUT;
 use crate::kit::outage::Outage;
 use crate::postgres::connection::{Connection, POSTGRES, Session};
 use crate::postgres::failure::{Failure, address};
@@ -62,7 +63,7 @@ impl Database {
     pub fn explain(&self, failure: Failure) -> Error {
         if failure.is_conflict() {
             return Error::external(format_args!(
-                "could not {}: {}; end the transaction that locks the table, or raise .outage_timeout(..)",
+                "could not {}: {}; end the transaction that locks the table, or raise {OUTAGE_TIMEOUT}",
                 self.settings.action(),
                 failure.cause()
             ));

@@ -5,10 +5,10 @@ use super::chunks::Chunk;
 use super::database::Database;
 use super::feed::place_of;
 use super::position::{Place, Position};
-use super::rows::{Decode, Row, Shape};
 use super::snapshot::{Marked, Snapshot};
 use crate::kit::dead_letters::BadRecords;
 use crate::mapping::misfit::{Cause, Misfit};
+use crate::postgres::shape::{Decode, Row, Shape};
 use pg_walstream::{
     ColumnData, ColumnInfo, LogicalReplicationMessage as Message, LogicalReplicationParser,
 };

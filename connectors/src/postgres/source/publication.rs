@@ -3,6 +3,7 @@
 use super::Settings;
 use super::catalog::Catalog;
 use super::replica_identity::{UNLESS_SUBSCRIBED, WITH_GENERATED, publish_generated};
+use crate::kit::advice::PUBLICATION;
 use crate::postgres::connection::Session;
 use crate::postgres::failure::Failure;
 use crate::postgres::statements::quote;
@@ -63,7 +64,7 @@ fn missing_statement(
     }
     if !is_whole {
         let reason = format!(
-            "the publication '{name}' leaves out rows, columns or kinds of changes; name another one with .publication(..)"
+            "the publication '{name}' leaves out rows, columns or kinds of changes; name another one with {PUBLICATION}"
         );
         return Err(settings.refuse(reason).into());
     }
@@ -124,7 +125,7 @@ fn creation(
         .is_some()
     {
         let reason = format!(
-            "the slot exists, and the publication '{name}' doesn't; name the slot's with .publication(..), or run \
+            "the slot exists, and the publication '{name}' doesn't; name the slot's with {PUBLICATION}, or run \
              SELECT pg_drop_replication_slot('{slot}')"
         );
         return Err(settings.refuse(reason).into());

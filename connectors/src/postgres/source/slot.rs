@@ -1,6 +1,7 @@
 //! Takes the replication slot, and compares it with the job's position. The server itself would skip a gap silently.
 
 use super::position::History;
+use crate::kit::advice::RESTART_SNAPSHOT;
 use pgwire_replication::{Lsn, PgWireError, ReplicationClient};
 
 /// A reason why the log doesn't flow.
@@ -83,7 +84,7 @@ impl Slot<'_> {
         if status == "lost" {
             return Err(Trouble::Refused(format!(
                 "the server has deleted the slot's log, as after max_slot_wal_keep_size; run SELECT pg_drop_replication_slot('{name}'), \
-                 and start the job from scratch or with .restart_snapshot()"
+                 and start the job from scratch or with {RESTART_SNAPSHOT}"
             )));
         }
         if let Ok(process) = holder.parse::<u32>() {

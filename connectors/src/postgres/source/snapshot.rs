@@ -7,8 +7,8 @@
 use super::catalog::Catalog;
 use super::chunks::{Chunk, Request};
 use super::database::Database;
-use super::rows::{Row, Shape};
 use crate::kit::reader_thread::{ReaderThread, Received};
+use crate::postgres::shape::{Row, Shape};
 use std::collections::HashMap;
 use std::sync::Arc;
 use tidegate_engine::error::Result;

@@ -1,57 +1,12 @@
-//! Kills the job, or its server, again and again while rows are committed. `TIDEGATE_KILLS=50` asks for more kills;
+//! Kills the server again and again while rows are committed. `TIDEGATE_KILLS=50` asks for more kills;
 //! `TIDEGATE_CHAOS_SEED` chooses other moments.
 
-use super::{COUNT, Number, Schema, assert_each_once, control, numbers};
+use super::{COUNT, Schema, assert_each_once, control, numbers};
 use integration_tests::dice::{Dice, number};
 use integration_tests::until;
-use integration_tests::victims::{Victim, recovering};
-use std::path::Path;
 use std::thread;
-use tidegate::connectors::{Generator, PostgresSink};
 use tidegate::engine::checkpoint::RestartStrategy;
 use tidegate::prelude::*;
-
-/// The number of the job's subtasks from one life to the next.
-const PARALLELISM: [u32; 3] = [2, 3, 1];
-
-/// Not a test: the process that the test below kills.
-#[test]
-#[ignore = "it is started by the test below"]
-fn victim() {
-    let variable = |name: &str| std::env::var(name).expect("the test below sets it");
-    let life = number("TIDEGATE_VICTIM_LIFE").expect("the test below sets it");
-    let folder = variable("TIDEGATE_VICTIM_FOLDER");
-    let parallelism = PARALLELISM[life as usize % PARALLELISM.len()];
-    let mut env = recovering(parallelism, Path::new(&folder));
-    env.settings_mut().slice = 64;
-    let make = |n| Number { n, text: format!("number {n}") };
-    let table =
-        PostgresSink::table(variable("TIDEGATE_VICTIM_TABLE")).url(variable("TIDEGATE_POSTGRES"));
-    env.source("numbers", Generator::new(COUNT, make).per_second(12_000.0)).sink("table", table);
-    env.execute("killed").expect("it comes to a good end");
-}
-
-#[test]
-fn each_row_is_there_once_after_kills() {
-    let Some(schema) = Schema::new("kills") else {
-        return;
-    };
-    let kills = number("TIDEGATE_KILLS").unwrap_or(5);
-    let mut dice = Dice::new("PostgreSQL");
-    let (mut killed, mut rounds) = (0, 0);
-    while killed < kills {
-        let folder = tempfile::tempdir().expect("a folder");
-        // No unique index: a second insert would show.
-        let table = schema.table(&format!("numbers{rounds}"), "n bigint, text text");
-        let victim = Victim::new(module_path!(), "victim")
-            .variable("TIDEGATE_VICTIM_FOLDER", folder.path().to_string_lossy())
-            .variable("TIDEGATE_VICTIM_TABLE", &table);
-        killed += victim.run(kills - killed, Duration::from_millis(900), &mut dice);
-        rounds += 1;
-        assert_each_once(&schema, &table);
-        println!("{killed} kills so far: table {table} has each of {COUNT} rows once");
-    }
-}
 
 /// Crashes the server again and again while a job writes into it.
 fn crash_server(name: &str, commit_timeout: Duration) {

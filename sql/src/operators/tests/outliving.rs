@@ -3,13 +3,12 @@
 use super::aggregate::call;
 use super::join::{join, push, resume};
 use super::*;
-use crate::functions::Functions;
 use crate::functions::aggregates::Aggregate;
 use crate::operators::aggregate::{Aggregates, Groups};
 use crate::operators::join::{Expiry, Join};
 use crate::operators::pairing::Side;
 use crate::plan::Node;
-use crate::script::{Reader, Script};
+use crate::script::{Extensions, Reader, Script};
 use arrow::datatypes::DataType;
 use std::time::Duration;
 
@@ -66,7 +65,7 @@ fn planned(settings: &str, query: &str) -> ([u32; 2], i64) {
         CREATE VIEW pairs AS SELECT b.n FROM e JOIN counts a ON e.k = a.k JOIN counts b ON a.n = b.k;
         {query}"
     );
-    let script = Script::read(&text, Functions::built_in(), Vec::new()).unwrap();
+    let script = Script::read(&text, Extensions::default()).unwrap();
     let plan = script.plan(&Reader::Terminal { has_checkpoints: false }, "").unwrap();
 
     let (input, timing) = match *plan.select.unwrap().flow.node {

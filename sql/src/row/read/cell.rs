@@ -11,7 +11,9 @@ use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 use std::fmt;
-use tidegate_connectors::late_type::STRUCT_NAME;
+use tidegate_connectors::format::text::Numbers;
+use tidegate_connectors::late_type::{FRACTION_NAME, STRUCT_NAME};
+use tidegate_connectors::narrow;
 
 const INFERENCE_ADVICE: &str =
     "; the type comes from the first 5,000 rows, so declare the columns with CREATE TABLE";
@@ -35,6 +37,35 @@ impl Cell<'_> {
 
     fn is_inferred(self) -> bool {
         self.rules.typing != Typing::Declared
+    }
+
+    fn has_fraction(self) -> bool {
+        matches!(
+            self.column.data_type,
+            DataType::Float32 | DataType::Float64 | DataType::Decimal128(..)
+        )
+    }
+
+    /// Reads a field of CSV, whose numbers may have a decimal comma and separators.
+    fn of_csv(self, field: &str) -> ValueResult {
+        let data_type = &self.column.data_type;
+        let parse = |text: &str| text::parse_field(text, data_type);
+        let parsed = if self.rules.numbers.is_plain() || !data_type.is_numeric() {
+            parse(field)
+        } else {
+            let number = self.rules.numbers.translate(field.trim());
+            number
+                .and_then(|number| parse(&number).ok())
+                .ok_or_else(|| text::invalid(field, data_type))
+        };
+
+        match parsed {
+            Err(_) if is_null_word(field) => Ok(Value::Null),
+            Err(reason) if data_type.is_numeric() => {
+                Err(reason + &Numbers::advice(field.trim(), |number| parse(number).is_ok()))
+            }
+            parsed => parsed,
+        }
     }
 
     fn of_integer(self, number: i64) -> ValueResult {
@@ -81,6 +112,9 @@ impl<'de> DeserializeSeed<'de> for Cell<'_> {
 
     fn deserialize<D: Deserializer<'de>>(self, input: D) -> Result<Value, D::Error> {
         match self.rules.notation {
+            Notation::Csv if self.has_fraction() => {
+                input.deserialize_newtype_struct(FRACTION_NAME, self)
+            }
             Notation::Csv => input.deserialize_str(self),
             _ => input.deserialize_option(self),
         }
@@ -116,11 +150,19 @@ impl<'de> Visitor<'de> for Cell<'_> {
             }
             (DataType::Utf8, _) => input.deserialize_str(self),
             (time, _) if time.is_temporal() && self.rules.has_schema => input.deserialize_str(self),
+            // Base64 may look like a number, as in the hash of a store.
+            (DataType::Binary, _) if is_json && !self.rules.has_schema => {
+                input.deserialize_str(self)
+            }
             _ if is_json => input.deserialize_any(self),
             (DataType::Binary, _) => input.deserialize_bytes(self),
             // Formats with a schema give a time as text, whatever its unit.
             _ => input.deserialize_str(self),
         }
+    }
+
+    fn visit_newtype_struct<D: Deserializer<'de>>(self, input: D) -> Result<Value, D::Error> {
+        input.deserialize_str(self)
     }
 
     fn visit_none<E: Error>(self) -> Result<Value, E> {
@@ -154,7 +196,7 @@ impl<'de> Visitor<'de> for Cell<'_> {
 
     fn visit_f64<E: Error>(self, number: f64) -> Result<Value, E> {
         match &self.column.data_type {
-            DataType::Float32 if number.is_finite() && (number as f32).is_infinite() => {
+            DataType::Float32 if narrow::<E>(number).is_err() => {
                 self.finish(Err(text::invalid(&format!("{number:e}"), &DataType::Float32)))
             }
             float if float.is_floating() => {
@@ -179,10 +221,11 @@ impl<'de> Visitor<'de> for Cell<'_> {
             return self.finish(Err(text::invalid(text, &self.column.data_type)));
         }
 
-        match text::parse_field(text, &self.column.data_type) {
-            Err(_) if is_csv && is_null_word(text) => Ok(Value::Null),
-            parsed => self.finish(parsed),
-        }
+        self.finish(if is_csv {
+            self.of_csv(text)
+        } else {
+            text::parse_field(text, &self.column.data_type)
+        })
     }
 
     fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<Value, E> {

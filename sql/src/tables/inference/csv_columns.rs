@@ -10,16 +10,23 @@ use arrow::datatypes::DataType;
 use csv::StringRecord;
 use tidegate::prelude::*;
 use tidegate_connectors::files::{self, format::Bad};
-use tidegate_connectors::format::text::declared_separator;
-
-/// The later of two that are equally frequent in a header wins.
-const DELIMITERS: &[u8] = b"|\t;,";
+use tidegate_connectors::format::text::{declared_separator, most_used_separator};
 
 /// Refuses a declared table whose first file has a header that lacks a few of its columns, which is most likely a typo.
-pub fn check_header(path: &str, format: &Format, table: &Table) -> PlanResult {
+pub fn check_header(
+    path: &str,
+    encoding: Option<&str>,
+    skipped: usize,
+    format: &Format,
+    table: &Table,
+) -> PlanResult {
     // The source reports a missing file.
-    let files = if is_pipe(path) { Vec::new() } else { first_lines(path, 2).unwrap_or_default() };
-    let (_, records) = split(&files.concat(), format.delimiter);
+    let files = if is_pipe(path) {
+        Vec::new()
+    } else {
+        first_lines(path, encoding, skipped.min(SAMPLE_ROWS) + 2).unwrap_or_default()
+    };
+    let (_, records) = split(files.concat().get(skipped..).unwrap_or_default(), format.delimiter);
     let Some(header) = records.first() else { return Ok(()) };
 
     let is_missing =
@@ -64,8 +71,9 @@ impl files::Format for MarkedLines {
 }
 
 /// Returns the first `count` lines at a path, file by file.
-fn first_lines(path: &str, count: usize) -> PlanResult<Vec<Vec<String>>> {
+fn first_lines(path: &str, encoding: Option<&str>, count: usize) -> PlanResult<Vec<Vec<String>>> {
     let source = FileSource::with_format(MarkedLines::default(), path).on_error(OnError::Skip);
+    let source = encoding.into_iter().fold(source, FileSource::encoding);
     let lines = first_records(path, source, count)?;
 
     let files = lines.chunk_by(|_, next| !next.starts_with('\n'));
@@ -86,11 +94,7 @@ fn above_header(lines: &[String]) -> usize {
 fn split(lines: &[String], delimiter: Option<u8>) -> (u8, Vec<StringRecord>) {
     let declared = lines.first().and_then(|line| declared_separator(line.as_bytes()));
     let lines = &lines[above_header(lines)..];
-    let unquoted: String = lines.first().map_or("", String::as_str).split('"').step_by(2).collect();
-    let most_used = DELIMITERS
-        .iter()
-        .copied()
-        .max_by_key(|candidate| unquoted.matches(char::from(*candidate)).count());
+    let most_used = lines.first().map(|header| most_used_separator(header));
     let delimiter = delimiter.or(declared).or(most_used).unwrap_or(b',');
 
     let text = lines.join("\n");
@@ -103,7 +107,7 @@ fn split(lines: &[String], delimiter: Option<u8>) -> (u8, Vec<StringRecord>) {
 }
 
 pub(super) fn infer(path: &str, format: &mut Format) -> PlanResult<Inferred> {
-    let lines = first_lines(path, SAMPLE_ROWS)?;
+    let lines = first_lines(path, None, SAMPLE_ROWS)?;
     let mut files: Vec<_> = lines.iter().map(|lines| split(lines, None)).collect();
     files.retain(|(_, records)| !records.is_empty());
     format.has_header = Some(true);

@@ -25,6 +25,7 @@ const CRATES: &[&str] = &[
     "tidegate-connectors",
     "tidegate-engine",
     "tidegate-object-storage",
+    "tidegate-stores",
 ];
 
 /// Folders in which cargo puts build output beside the program.

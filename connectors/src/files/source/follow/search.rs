@@ -280,7 +280,7 @@ impl Follower<'_> {
                     Err(error) if role != Role::Input || error.kind() == ErrorKind::NotFound => {
                         continue;
                     }
-                    Err(error) => return Err(unreadable(&path, &error).into()),
+                    Err(error) => return Err(unreadable(&path, &error)),
                 }
             } else {
                 Some(Identity::of_stream(&path, &stamp))

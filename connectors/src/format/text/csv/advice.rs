@@ -5,12 +5,16 @@ use super::super::row_error::{RowError, shorten};
 use super::super::separator;
 use super::super::split::{Dialect, Misquoted};
 use super::{Bad, Csv};
+use crate::kit::advice::{
+    BACKSLASH_ESCAPES, DELIMITER, MAX_RECORD_BYTES, NO_HEADER, NO_QUOTING, SKIP_LINES,
+};
 use crate::mapping::names::warn_once;
 use serde::de::DeserializeOwned;
 use std::collections::HashSet;
 
-const SKIP_ADVICE: &str =
-    "; if the header is further down, set .skip_lines(..) to the number of lines above it";
+fn skip_advice() -> String {
+    format!("; if the header is further down, set {SKIP_LINES} to the number of lines above it")
+}
 
 impl<T: DeserializeOwned> Csv<T> {
     /// Describes a row with broken quotes. `column` is the position of the broken field.
@@ -18,14 +22,14 @@ impl<T: DeserializeOwned> Csv<T> {
     pub(super) fn misquoted(&self, why: Misquoted, record: &str) -> Bad {
         let column = self.header.get(self.fields.len()).map_or("a column too many", String::as_str);
         let advice = if self.options.escape.is_none() && record.contains("\\\"") {
-            "; if a backslash precedes quotes, set .escape(b'\\\\')"
+            format!("; if a backslash precedes quotes, set {BACKSLASH_ESCAPES}")
         } else {
-            "; if quotes are ordinary characters, set .quoting(false)"
+            format!("; if quotes are ordinary characters, set {NO_QUOTING}")
         };
 
         Bad::Record(match why {
             Misquoted::Open => format!(
-                "it ends inside a quote: column '{column}' is not closed within .max_record_bytes(..){advice}"
+                "it ends inside a quote: column '{column}' is not closed within {MAX_RECORD_BYTES}{advice}"
             ),
             Misquoted::TextBehind => format!(
                 "column '{column}': text follows its closing quote; write a quote inside quotes twice{advice}"
@@ -51,7 +55,7 @@ impl<T: DeserializeOwned> Csv<T> {
 
         let mut message = format!("the row has {got} {columns} and the header {want}");
         if want == 1 && !self.header_advice().is_empty() {
-            message += SKIP_ADVICE;
+            message += &skip_advice();
         }
         self.with_separator(message)
     }
@@ -94,7 +98,7 @@ impl<T: DeserializeOwned> Csv<T> {
         let is_header = needed.are_in(&columns);
         is_header.then(|| {
             Bad::File(format!(
-                "its first line '{first}' is not the header, but a later one is: '{}'; set .skip_lines(..) to the number of lines above the header",
+                "its first line '{first}' is not the header, but a later one is: '{}'; set {SKIP_LINES} to the number of lines above the header",
                 shorten(record)
             ))
         })
@@ -128,7 +132,7 @@ impl<T: DeserializeOwned> Csv<T> {
         if fields.any(|field| self.names.iter().any(|name| name == field)) {
             return String::new();
         }
-        format!("{SKIP_ADVICE}; if there is none, set .header(false)")
+        format!("{}; if there is none, set {NO_HEADER}", skip_advice())
     }
 
     /// Warns of a first line with which rows can be read, but perhaps not as they are meant.
@@ -137,9 +141,9 @@ impl<T: DeserializeOwned> Csv<T> {
         let takes_any = self.needed_columns().are_any();
 
         let doubt = if is_title {
-            format!("looks like a title{SKIP_ADVICE}")
+            format!("looks like a title{}", skip_advice())
         } else if self.is_row_with_number(line) {
-            "looks like a row; if the file has no header, set .header(false)".to_owned()
+            format!("looks like a row; if the file has no header, set {NO_HEADER}")
         } else if takes_any && !is_separator_known && separator::unquoted_separators(line).len() > 1
         {
             "has several possible separators; unless it is the comma, set .delimiter(..)".to_owned()
@@ -181,5 +185,5 @@ impl<T: DeserializeOwned> Csv<T> {
 
 fn delimiter_advice(candidate: u8) -> String {
     let candidate = char::from(candidate);
-    format!("; if {candidate:?} separates the columns, set .delimiter(b{candidate:?})")
+    format!("; if {candidate:?} separates the columns, set {}", DELIMITER.with(candidate))
 }

@@ -4,6 +4,7 @@ use super::super::infer::{Guess, read_bool};
 use super::super::notation::Numbers;
 use super::super::row_error::{RowError, shorten};
 use super::Row;
+use crate::kit::late_type::FRACTION_NAME;
 use crate::mapping::is_type;
 use crate::mapping::numbers::{Scale, has_overflowed, without_zero_fraction};
 use crate::mapping::times::{check_millis, is_timestamp, parse_millis};
@@ -186,6 +187,9 @@ impl<'de> Deserializer<'de> for Field<'_, 'de> {
         name: &'static str,
         visitor: V,
     ) -> Result<V::Value, RowError> {
+        if name == FRACTION_NAME {
+            self.row.notation.check_point(self.text);
+        }
         if let Some(scale) = Scale::of_newtype(name)
             && self
                 .row

@@ -4,7 +4,6 @@ use crate::mapping::decimal::Decimal;
 use crate::mapping::json;
 use crate::mapping::times::{Form, Time};
 use crate::mapping::tree::Tree;
-use crate::postgres::connection::Session;
 use crate::postgres::failure::Failure;
 use postgres::types::Type;
 use std::collections::HashMap;
@@ -39,8 +38,8 @@ pub(super) enum Kind {
 pub(super) struct Kinds(HashMap<u32, (bool, u32)>);
 
 impl Kinds {
-    pub fn load(session: &mut Session) -> Result<Self, Failure> {
-        let rows = session.client()?.query_typed(DERIVED_TYPES, &[])?;
+    pub fn load(client: &mut postgres::Client) -> Result<Self, Failure> {
+        let rows = client.query_typed(DERIVED_TYPES, &[])?;
         let types =
             rows.iter().map(|row| Ok((row.try_get(0)?, (row.try_get(1)?, row.try_get(2)?))));
         types.collect::<Result<_, _>>().map(Kinds)

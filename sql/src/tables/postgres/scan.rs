@@ -3,6 +3,7 @@
 use crate::row::layout::TableRow;
 use tidegate::operator::{Poll, Source, SourceReader};
 use tidegate::prelude::*;
+use tidegate_connectors::format::fields::read_json;
 use tidegate_connectors::kit::reader_thread::{ReaderThread, Received};
 use tidegate_connectors::postgres::Queries;
 
@@ -63,7 +64,9 @@ impl SourceReader for Reader {
                 Received::End => return Ok(Poll::End),
             };
             self.count += 1;
-            out.collect(Timestamp::MIN, parse(&json, &self.table)?)?;
+            let row = parse(&json, &self.table)
+                .map_err(|reason| Error::user(format_args!("could not read a row: {reason}")))?;
+            out.collect(Timestamp::MIN, row)?;
         }
         Ok(Poll::Read(budget))
     }
@@ -74,14 +77,7 @@ impl SourceReader for Reader {
 }
 
 /// Reads a row of a query with the layout that is in force.
-pub fn parse(json: &str, table: &str) -> Result<TableRow> {
-    use tidegate_connectors::format::{ConnectJson, Decoded, Decoder, Message};
-
-    match ConnectJson::default().decode(&Message::new(json.as_bytes())) {
-        Decoded::Record(row) => Ok(row),
-        Decoded::Invalid(reason) => Err(Error::user(format_args!(
-            "could not read a row of '{table}': {reason}; check the types in CREATE TABLE"
-        ))),
-        _ => Err(Error::internal("JSON is read at once")),
-    }
+pub fn parse(json: &str, table: &str) -> Result<TableRow, String> {
+    read_json(json.as_bytes())
+        .map_err(|reason| format!("{reason}; check the types of '{table}' in CREATE TABLE"))
 }

@@ -1,6 +1,6 @@
-//! Turns rows of the log and of snapshots into records. Fields are found by name.
+//! Turns rows of the log, of snapshots and of lookups into records. Fields are found by name.
 
-use super::values::{Kind, Kinds};
+use super::kinds::{Kind, Kinds};
 use crate::kit::late_type::LateType;
 use crate::mapping::key::Key;
 use crate::mapping::misfit::{Cause, Misfit};
@@ -42,6 +42,11 @@ impl RowType {
         RowType { fields: fields::<T>, check: check::<K, T>, late_type: LateType::current() }
     }
 
+    /// Describes rows whose key is not read.
+    pub fn without_key<T: DeserializeOwned>() -> Self {
+        RowType { fields: fields::<T>, check: check_row::<T>, late_type: LateType::current() }
+    }
+
     pub fn fields(&self, columns: &[&str]) -> Vec<Option<FieldKind>> {
         self.late_type.during(|| (self.fields)(columns))
     }
@@ -64,7 +69,7 @@ fn fields<T: DeserializeOwned>(columns: &[&str]) -> Vec<Option<FieldKind>> {
     found.into_iter().map(|name| Some(kind_at::<T>(&[name?]))).collect()
 }
 
-fn check<K: DeserializeOwned, T: DeserializeOwned>(shape: &Shape) -> Result<(), String> {
+fn check_row<T: DeserializeOwned>(shape: &Shape) -> Result<(), String> {
     let example = |positions: &[usize]| shape.tree(positions, |_, kind| kind.example());
 
     // A made-up value may be invalid, which would hide the columns after it. So each one is also tried alone.
@@ -78,9 +83,14 @@ fn check<K: DeserializeOwned, T: DeserializeOwned>(shape: &Shape) -> Result<(), 
     {
         return Err(misfit.explain::<T>());
     }
+    Ok(())
+}
+
+fn check<K: DeserializeOwned, T: DeserializeOwned>(shape: &Shape) -> Result<(), String> {
+    check_row::<T>(shape)?;
 
     let key = Vec::from_iter(shape.key.iter().map(|position| &*shape.columns[*position].0));
-    let reason = match example(&shape.key).read::<Key<K>>(true) {
+    let reason = match shape.tree(&shape.key, |_, kind| kind.example()).read::<Key<K>>(true) {
         Err(misfit) if misfit.concerns_type() || misfit.path().is_empty() => misfit.explain::<K>(),
         _ if fields::<K>(&key).iter().any(Option::is_none) => {
             "has more columns than the type of the keys".to_owned()

@@ -1,7 +1,6 @@
-//! Runs the work of a connection on a separate thread, because the client waits for a lost server without any limit.
+//! Runs the work of a connection on a separate thread, because a client may wait for a lost server without any limit.
 
-use super::failure::Failure;
-use crate::kit::client::Client;
+use super::client::Client;
 use crossbeam_channel::{bounded, never, select};
 use std::sync::{Arc, Weak};
 use std::thread;
@@ -9,13 +8,13 @@ use std::time::{Duration, Instant};
 use tidegate_engine::error::{Error, catch};
 use tidegate_engine::sync::Mutex;
 
-/// Time that a server has for its answer once the sink is dropped.
+/// Time that a server has for its answer once the subtask has ended.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Longest interval between two checks of the current statement.
+/// Longest interval between two checks of the current request.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Time after which a statement without an answer counts as an outage. Most statements take less.
+/// Time after which a request without an answer counts as an outage. Most requests take less.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 
 /// Most threads that may wait for one server that doesn't answer. Each has a connection.
@@ -35,32 +34,35 @@ fn abandon(server: &str, thread: Weak<()>) {
     ABANDONED.lock().push((server.to_owned(), thread));
 }
 
-/// Start of the current statement; `None` once the caller has given up. Connecting counts as a statement.
-#[derive(Clone, Debug)]
-pub(super) struct StatementTimer(Arc<Mutex<Option<Instant>>>);
+/// The server has not answered for this long.
+pub(crate) struct NoAnswer(pub Duration);
 
-impl StatementTimer {
+/// Start of the current request; `None` once the caller has given up. Connecting counts as a request.
+#[derive(Clone, Debug)]
+pub(crate) struct RequestTimer(Arc<Mutex<Option<Instant>>>);
+
+impl RequestTimer {
     fn start() -> Self {
-        StatementTimer(Arc::new(Mutex::new(Some(Instant::now()))))
+        RequestTimer(Arc::new(Mutex::new(Some(Instant::now()))))
     }
 
-    /// Restarts the timer for the next statement. Fails if the caller has given up: a late `COMMIT` would surprise it.
-    pub(super) fn restart(&self) -> Result<(), Failure> {
+    /// Restarts the timer for the next request. Fails if the caller has given up: a late `COMMIT` would surprise it.
+    pub(crate) fn restart(&self) -> Result<(), NoAnswer> {
         let mut began = self.0.lock();
         let waited = began.replace(Instant::now());
         if waited.is_none() {
             *began = None;
-            return Err(Failure::NoAnswer(Duration::ZERO));
+            return Err(NoAnswer(Duration::ZERO));
         }
         Ok(())
     }
 
-    /// Returns how long the current statement has taken.
+    /// Returns how long the current request has taken.
     fn elapsed(&self) -> Duration {
         self.0.lock().map_or(Duration::ZERO, |began| began.elapsed())
     }
 
-    /// Gives up if the current statement has taken at least `limit`. Returns the time that it has taken then.
+    /// Gives up if the current request has taken at least `limit`. Returns the time that it has taken then.
     fn expire(&self, limit: Duration) -> Option<Duration> {
         let mut began = self.0.lock();
         let late = began.map(|began| began.elapsed()).filter(|elapsed| *elapsed >= limit)?;
@@ -69,34 +71,32 @@ impl StatementTimer {
     }
 }
 
-/// Runs `work` on a separate thread, which may outlive this call. Fails if a statement takes longer than `limit`, or
+/// Runs `work` on a separate thread, which may outlive this call. Fails if a request takes longer than `limit`, or
 /// if the work takes longer than [`CLOSE_TIMEOUT`] once `closed` is disconnected. Reports a long wait as an outage.
-pub(super) fn run<R: Send + 'static>(
+pub(crate) fn run<R: Send + 'static, F: From<NoAnswer> + From<Error> + Send + 'static>(
     limit: Duration,
     Client { outage, closed }: &Client,
-    work: impl FnOnce(StatementTimer) -> Result<R, Failure> + Send + 'static,
-) -> Result<R, Failure> {
+    work: impl FnOnce(RequestTimer) -> Result<R, F> + Send + 'static,
+) -> Result<R, F> {
     if count_abandoned(outage.servers()) >= MAX_ABANDONED {
-        return Err(Failure::NoAnswer(Duration::ZERO));
+        return Err(NoAnswer(Duration::ZERO).into());
     }
 
-    let timer = StatementTimer::start();
+    let timer = RequestTimer::start();
     // The thread holds `alive` until it exits, so the weak handle tells if an abandoned one still waits.
     let alive = Arc::new(());
     let thread = Arc::downgrade(&alive);
     let (send, done) = bounded(1);
-    let statements = timer.clone();
+    let requests = timer.clone();
     thread::Builder::new()
-        .name("tidegate-postgres".into())
+        .name("tidegate-request".into())
         .spawn(move || {
             let _alive = alive;
             // Fails if the caller has given up.
-            let _ = send.send(catch(|| Ok(work(statements))));
+            let _ = send.send(catch(|| Ok(work(requests))));
         })
         .map_err(|error| {
-            Failure::Final(Error::external(format_args!(
-                "could not start a thread for the database: {error}"
-            )))
+            Error::external(format_args!("could not start a thread for a request: {error}"))
         })?;
 
     let mut closed = closed.clone();
@@ -105,8 +105,8 @@ pub(super) fn run<R: Send + 'static>(
         let rest = limit.saturating_sub(timer.elapsed());
         select! {
             recv(done) -> result => {
-                let lost = |_| Err(Error::internal("the thread for the database is gone"));
-                return result.unwrap_or_else(lost).map_err(Failure::Final)?;
+                let lost = |_| Err(Error::internal("the thread of a request is gone"));
+                return result.unwrap_or_else(lost)?;
             }
             recv(closed) -> _ => {
                 closing = Some(Instant::now());
@@ -119,12 +119,12 @@ pub(super) fn run<R: Send + 'static>(
         let is_late = closing.is_some_and(|at| at.elapsed() >= CLOSE_TIMEOUT);
         if let Some(waited) = timer.expire(if is_late { Duration::ZERO } else { limit }) {
             abandon(outage.servers(), thread);
-            return Err(Failure::NoAnswer(waited));
+            return Err(NoAnswer(waited).into());
         }
 
         let waited = timer.elapsed();
         if waited >= ANSWER_LIMIT {
-            outage.unanswered(waited, ": a statement has no answer");
+            outage.unanswered(waited, ": a request has no answer");
         }
     }
 }

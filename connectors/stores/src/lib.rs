@@ -1,0 +1,3 @@
+//! Sinks and lookups for stores, each behind a feature with its name.
+//!
+//! They use only the public [kit](tidegate_connectors::kit), so your own connector can do all that they do.

@@ -1,0 +1,101 @@
+//! Makes any lookup of Rust one of SQL, by the primary key of its table.
+
+use super::{LookupTable, RowFinder};
+use crate::problem::{PlanResult, refuse};
+use crate::row::layout::{Layout, Rules, TableRow};
+use crate::row::{Row, Value};
+use std::sync::Arc;
+use tidegate::prelude::*;
+use tidegate_connectors::kit::lookup::LookupClient;
+use tidegate_connectors::kit::{Connect, Found, Lookup};
+
+/// Gives a store the columns of the primary key, and takes the others from its rows.
+pub struct ByKey<L> {
+    store: L,
+    lookup: LookupTable,
+    key: &'static Layout,
+    rows: &'static Layout,
+    /// For each column of the primary key, its place in the key of the join and that in a row.
+    key_places: Vec<(usize, usize)>,
+}
+
+impl<L: Lookup<Key = TableRow, Row = TableRow>> ByKey<L> {
+    pub fn finder(
+        store: L,
+        lookup: LookupTable,
+        settings: &LookupSettings,
+        rules: &Rules,
+    ) -> PlanResult<RowFinder> {
+        let table = &lookup.table;
+        let in_key = |column| lookup.keys.iter().position(|(compared, _)| *compared == column);
+        let in_row = |column| lookup.columns.iter().position(|read| *read == column);
+
+        let places: Option<Vec<_>> =
+            table.key.iter().map(|column| in_key(*column).zip(in_row(*column))).collect();
+        let Some(key_places) = places.filter(|places| !places.is_empty()) else {
+            refuse!(
+                near: "SYSTEM_TIME",
+                "a lookup in '{}' needs its whole PRIMARY KEY ({}); compare each part with a column of the left side",
+                table.name,
+                table.key_names().join(", ")
+            );
+        };
+
+        let key: Vec<_> = table
+            .key
+            .iter()
+            .map(|column| (table.columns[*column].clone(), in_key(*column)))
+            .collect();
+        let others: Vec<_> = table
+            .beside_key()
+            .into_iter()
+            .map(|column| (table.columns[column].clone(), in_row(column)))
+            .collect();
+        let key = Layout::new(&key, 0, rules);
+        let rows = Layout::new(&others, lookup.columns.len(), rules);
+
+        let settings = settings.clone().on_error(rules.on_error(&lookup.on_error));
+        Ok(Arc::new(LookupClient::new(ByKey { store, lookup, key, rows, key_places }, settings)))
+    }
+}
+
+impl<L: Connect> Connect for ByKey<L> {
+    const SYSTEM: &'static str = L::SYSTEM;
+    type Connection = L::Connection;
+
+    fn address(&self) -> String {
+        self.store.address()
+    }
+
+    fn connect(&self) -> Result<L::Connection> {
+        self.rows.during(|| self.store.connect())
+    }
+}
+
+impl<L: Lookup<Key = TableRow, Row = TableRow>> Lookup for ByKey<L> {
+    type Key = Value;
+    type Row = Row;
+
+    fn find(&self, connection: &mut L::Connection, keys: &[Value]) -> Result<Vec<Found<Row>>> {
+        let to_stored = |(index, key)| Some((index, self.key.row(self.lookup.as_stored(key)?)));
+        let (indexes, stored): (Vec<_>, Vec<_>) =
+            keys.iter().enumerate().filter_map(to_stored).unzip();
+        if stored.is_empty() {
+            return Ok(Vec::new());
+        }
+
+        let found = self.rows.during(|| self.store.find(connection, &stored))?;
+        let found = found.into_iter().map(|found| match found {
+            Found::Row(asked, TableRow { mut values, .. }) => {
+                for (in_key, in_row) in &self.key_places {
+                    values[*in_row] = stored[asked].values[*in_key].clone();
+                }
+                Found::Row(indexes[asked], values)
+            }
+            Found::Invalid { reason, raw } => Found::Invalid { reason, raw },
+        });
+
+        // The join may compare more columns, and a cast may have rounded the key.
+        Ok(self.lookup.compute(found, |index, key| keys[index].key_columns(key.len()) == key))
+    }
+}
