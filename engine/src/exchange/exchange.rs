@@ -13,7 +13,7 @@ mod local_channel;
 use super::channel_state::{ChannelStateDescriptor, ChannelStateWriter, SENT};
 use super::gate::Gate;
 use super::outputs::Outputs;
-use super::receiver::{Receive, Receiver, receive};
+use super::receiver::{Receive, Receiver, on_record, receive};
 use super::{ChannelSettings, EdgeParallelism, StreamPartitioner, Target};
 use crate::channel::{Batch, EdgeId, Record, Signal, StreamRecord};
 use crate::checkpoint::{Barrier, Notice, Participant};
@@ -281,7 +281,8 @@ where
                 Some(Waiting::Record(at, _, local)) => {
                     let _consumer = self.received.enter();
                     self.local += 1;
-                    self.down.collect(at, local)?;
+                    // The source has read further, so an error must not name its position.
+                    on_record(self.placement.me, |_| self.down.collect(at, local))?;
                 }
                 Some(Waiting::Signal(signal)) => self.signal_local(signal)?,
             }

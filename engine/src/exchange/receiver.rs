@@ -263,7 +263,7 @@ pub(super) fn receive<T>(
 
 /// Calls `process`, which sets the index of the record at hand. An error or panic names that record and its producer.
 #[inline(always)]
-fn on_record(from: u32, process: impl FnOnce(&Cell<usize>) -> Result) -> Result {
+pub(super) fn on_record(from: u32, process: impl FnOnce(&Cell<usize>) -> Result) -> Result {
     let index = Cell::new(0);
     let origin = || format!("record {} of a batch from subtask {from}", index.get() + 1);
     let mark = OriginMark(origin);
