@@ -15,6 +15,9 @@ use tidegate_engine::observe::SubtaskStats;
 /// A job that doesn't wait for a system that is down still lets it work for this long.
 const MIN_CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// A call that is given up has outlasted the timeout for outages, so no retry runs beside it.
+const TIMEOUT_MARGIN: Duration = Duration::from_millis(100);
+
 /// An external system with a blocking client. All methods that take or return a connection run on a separate thread.
 ///
 /// [`Error::external`] means an outage: the kit drops the connection, and tries again with a new one. Any other error fails
@@ -134,7 +137,8 @@ impl<C: Connect> Link<C> {
         work: impl FnOnce(&C) -> Result<R> + Send + 'static,
     ) -> Result<R, Failure> {
         let system = self.system.clone();
-        let timeout = self.client.outage.timeout().max(MIN_CALL_TIMEOUT);
+        let timeout =
+            self.client.outage.timeout().saturating_add(TIMEOUT_MARGIN).max(MIN_CALL_TIMEOUT);
         deadline::run(timeout, &self.client, move |_| Ok(work(&system)?))
     }
 

@@ -1,7 +1,8 @@
 //! Runs the work of a connection on a separate thread, because a client may wait for a lost server without any limit.
 
 use super::client::Client;
-use crossbeam_channel::{bounded, never, select};
+use crossbeam_channel::{Sender, bounded, never, select};
+use std::cell::Cell;
 use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -22,6 +23,24 @@ const MAX_ABANDONED: usize = 8;
 
 /// The threads whose callers have given up, with the servers that they wait for.
 static ABANDONED: Mutex<Vec<(String, Weak<()>)>> = Mutex::new(Vec::new());
+
+/// A thread that does each work that it is sent, and ends with its channel.
+type Worker = Sender<Box<dyn FnOnce() + Send>>;
+
+thread_local! {
+    /// A new thread for each request would take longer than many lookups do.
+    static IDLE_WORKER: Cell<Option<Worker>> = const { Cell::new(None) };
+}
+
+fn start_worker() -> Result<Worker, Error> {
+    let (worker, queue): (Worker, _) = bounded(1);
+    let spawned = thread::Builder::new()
+        .name("tidegate-request".into())
+        .spawn(move || queue.iter().for_each(|work| work()));
+    spawned.map(|_| worker).map_err(|error| {
+        Error::external(format_args!("could not start a thread for a request: {error}"))
+    })
+}
 
 /// Returns the number of threads that still wait for a server after their callers have given up.
 fn count_abandoned(server: &str) -> usize {
@@ -83,21 +102,18 @@ pub(crate) fn run<R: Send + 'static, F: From<NoAnswer> + From<Error> + Send + 's
     }
 
     let timer = RequestTimer::start();
-    // The thread holds `alive` until it exits, so the weak handle tells if an abandoned one still waits.
+    // The thread holds `alive` until its work ends, so the weak handle tells if an abandoned one still waits.
     let alive = Arc::new(());
     let thread = Arc::downgrade(&alive);
     let (send, done) = bounded(1);
     let requests = timer.clone();
-    thread::Builder::new()
-        .name("tidegate-request".into())
-        .spawn(move || {
-            let _alive = alive;
-            // Fails if the caller has given up.
-            let _ = send.send(catch(|| Ok(work(requests))));
-        })
-        .map_err(|error| {
-            Error::external(format_args!("could not start a thread for a request: {error}"))
-        })?;
+    let worker = IDLE_WORKER.take().map_or_else(start_worker, Ok)?;
+    // If the thread is gone, `done` tells that.
+    let _ = worker.send(Box::new(move || {
+        let _alive = alive;
+        // Fails if the caller has given up.
+        let _ = send.send(catch(|| Ok(work(requests))));
+    }));
 
     let mut closed = closed.clone();
     let mut closing: Option<Instant> = None;
@@ -105,6 +121,7 @@ pub(crate) fn run<R: Send + 'static, F: From<NoAnswer> + From<Error> + Send + 's
         let rest = limit.saturating_sub(timer.elapsed());
         select! {
             recv(done) -> result => {
+                IDLE_WORKER.set(Some(worker));
                 let lost = |_| Err(Error::internal("the thread of a request is gone"));
                 return result.unwrap_or_else(lost)?;
             }
@@ -116,8 +133,13 @@ pub(crate) fn run<R: Send + 'static, F: From<NoAnswer> + From<Error> + Send + 's
             default(rest.min(CHECK_INTERVAL)) => {}
         }
 
-        let is_late = closing.is_some_and(|at| at.elapsed() >= CLOSE_TIMEOUT);
-        if let Some(waited) = timer.expire(if is_late { Duration::ZERO } else { limit }) {
+        // Subtasks end one after the other, so none waits again for a server that hangs already.
+        let allowed = match closing {
+            None => limit,
+            Some(at) if at.elapsed() >= CLOSE_TIMEOUT || outage.lasts() => Duration::ZERO,
+            Some(_) => CLOSE_TIMEOUT,
+        };
+        if let Some(waited) = timer.expire(allowed) {
             abandon(outage.servers(), thread);
             return Err(NoAnswer(waited).into());
         }

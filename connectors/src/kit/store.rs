@@ -1,6 +1,7 @@
 //! A sink for any system that keeps one value for each key.
 
 mod batch;
+mod held;
 mod writer;
 
 pub use batch::{Batch, Row, Version};
@@ -54,6 +55,7 @@ pub enum Outcome {
 /// reach the same subtask, as they do after `key_by`. `docs/connectors/custom.md` has a whole example.
 pub struct StoreSink<S> {
     store: Arc<S>,
+    is_committed: bool,
     outage_timeout: Duration,
     on_error: OnError,
     /// Identifies the job in all of its runs, once it is known.
@@ -65,10 +67,20 @@ impl<S> StoreSink<S> {
     pub fn at_once(store: S) -> Self {
         StoreSink {
             store: Arc::new(store),
+            is_committed: false,
             outage_timeout: DEFAULT_OUTAGE_TIMEOUT,
             on_error: OnError::Fail,
             job: Mutex::default(),
         }
+    }
+
+    /// Holds rows back until their checkpoint is complete, if the job takes any. Checkpoints store them as they are encoded.
+    ///
+    /// Use it if a repetition may change other keys than the first time, as that of a top N does. Otherwise a key that was set or
+    /// deleted just before a crash may stay so.
+    pub fn committed(mut self) -> Self {
+        self.is_committed = true;
+        self
     }
 
     /// Sets how long the job waits for a store that is down. The default is one minute. Each call may take as long, and at
@@ -103,7 +115,7 @@ impl<T: 'static, S: Store<T>> Sink<T> for StoreSink<S> {
     fn recover_in(
         &self,
         context: &RecoveryContext<'_>,
-        _: Option<Vec<Vec<u8>>>,
+        committables: Option<Vec<Vec<u8>>>,
     ) -> Result<Vec<u8>> {
         let sink = format!("{}:{}", *self.job.lock(), context.uid());
         let token =
@@ -111,7 +123,15 @@ impl<T: 'static, S: Store<T>> Sink<T> for StoreSink<S> {
                 let sink = sink.clone();
                 link.call_alone(move |store, connection| store.take_over(connection, &sink))
             })?;
-        codec::encode(&(sink, token))
+
+        let begun = (sink, token);
+        writer::write_restored(
+            self,
+            &context.uid(),
+            begun.clone(),
+            committables.unwrap_or_default(),
+        )?;
+        codec::encode(&begun)
     }
 
     fn open(&self, context: &mut OpenContext<'_>) -> Result<Self::Writer> {

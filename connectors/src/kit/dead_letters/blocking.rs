@@ -27,6 +27,16 @@ impl BlockingBadRecords {
         Ok(BlockingBadRecords { records, stats: context.stats(), action, has_unwritten: false })
     }
 
+    /// Opens the policy of a sink before it has subtasks.
+    pub fn for_recovery(policy: &OnError, action: &'static str, sink: &str) -> Result<Self> {
+        Ok(BlockingBadRecords {
+            records: policy.open(sink)?,
+            stats: Arc::default(),
+            action,
+            has_unwritten: false,
+        })
+    }
+
     pub fn add(&mut self, reason: &str, raw: &[u8], position: &str) -> Result {
         if matches!(self.records.policy, OnError::Fail) {
             return Err(Error::user(format_args!(

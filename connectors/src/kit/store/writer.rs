@@ -1,6 +1,7 @@
 //! The two halves of a subtask that writes to a store: its turns encode records, and a thread sends them.
 
 use super::batch::{Batch, Entry, Row, Version, keep_last_of_keys};
+use super::held::{Held, rows_of};
 use super::{Outcome, Store, StoreSink};
 use crate::kit::buffered_writer::{BufferedWriter, FillBuffer, ThreadBuffer};
 use crate::kit::connect::{Failure, Link};
@@ -9,12 +10,21 @@ use crate::kit::writer_thread::{BlockingWriter, WriterThread};
 use crossbeam_channel::bounded;
 use std::marker::PhantomData;
 use std::sync::Arc;
+use std::time::Duration;
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::metrics::{Counter, Descriptions};
 
 /// A store answers other clients between two batches, so each should take only milliseconds.
 const BATCH_BYTES: usize = 128 << 10;
+
+/// A commit of this size takes a second or two, and the next checkpoint waits for it.
+const MAX_HELD_BYTES: u64 = 32 << 20;
+
+/// The subtask in the versions of restored rows.
+const RECOVERY_SUBTASK: u32 = u32::MAX;
+
+const ACTION: &str = "write a record";
 
 pub(crate) const METRICS: Descriptions = &[
     (
@@ -36,15 +46,51 @@ pub(super) fn open<T: 'static, S: Store<T>>(
     link.end_with(closed);
 
     let answers = Answers {
-        bad: BlockingBadRecords::open(&sink.on_error, "write a record", context)?,
+        bad: BlockingBadRecords::open(&sink.on_error, ACTION, context)?,
         written: metrics.counter("rows"),
     };
-    let sender = BatchSender { link, version, answers, records: PhantomData };
+    let budget = context.buffer_budget().min(MAX_HELD_BYTES) as usize;
+    let held = (sink.is_committed && context.checkpointed()).then(|| Held::new(budget));
+    let limit = held.as_ref().map(|held| held.limit.clone());
+    let sender = BatchSender { link, version, answers, held, records: PhantomData };
     let thread = WriterThread::start(sender, context.waker())?;
 
     let encoder =
         RowEncoder { store: sink.store.clone(), entry: Entry { row: Row::default(), error: None } };
-    Ok(BufferedWriter::new(encoder, thread).with_tap(context.record_tap()).interrupt_with(open))
+    let writer =
+        BufferedWriter::new(encoder, thread).with_tap(context.record_tap()).interrupt_with(open);
+    let writer = limit.into_iter().fold(writer, BufferedWriter::limited_by);
+
+    // Without held rows, a barrier only flushes. Such a sink may still resume from a checkpoint that has some.
+    Ok(writer.with_two_phase(|_, _| {}))
+}
+
+/// Writes the rows of a restored checkpoint, before any subtask writes a newer one.
+pub(super) fn write_restored<T: 'static, S: Store<T>>(
+    sink: &StoreSink<S>,
+    uid: &str,
+    (name, token): (String, u64),
+    committables: Vec<Vec<u8>>,
+) -> Result {
+    let mut sender = BatchSender {
+        link: Link::new(&sink.store, sink.outage_timeout),
+        version: Version { sink: name, token, subtask: RECOVERY_SUBTASK, number: 0 },
+        answers: Answers {
+            bad: BlockingBadRecords::for_recovery(&sink.on_error, ACTION, uid)?,
+            written: Counter::default(),
+        },
+        held: None,
+        records: PhantomData,
+    };
+
+    // Some clients can't close their connection inside of a runtime.
+    let write = move || {
+        committables.into_iter().try_for_each(|committable| sender.commit(committable, false))
+    };
+    std::thread::Builder::new()
+        .spawn(write)?
+        .join()
+        .unwrap_or_else(|panic| Err(Error::from_panic(&*panic)))
 }
 
 /// Encodes the records of one subtask.
@@ -74,11 +120,19 @@ struct BatchSender<T, S: Store<T>> {
     link: Link<S>,
     version: Version,
     answers: Answers,
+    /// `None` if rows are written at once.
+    held: Option<Held>,
     records: PhantomData<fn(T)>,
 }
 
 impl<T: 'static, S: Store<T>> BatchSender<T, S> {
     fn send(&mut self, rows: Vec<Row>) -> Result {
+        if rows.is_empty() {
+            return Ok(());
+        }
+        // The batches that wait when a job is cancelled must not delay its end.
+        self.link.client.pause(Duration::ZERO)?;
+
         self.version.number += 1;
         let mut batch = Batch { rows: rows.into(), version: self.version.clone() };
 
@@ -93,9 +147,6 @@ impl<T: 'static, S: Store<T>> BatchSender<T, S> {
 
 impl<T: 'static, S: Store<T>> BlockingWriter for BatchSender<T, S> {
     fn write(&mut self, buffer: &mut Vec<u8>) -> Result {
-        // The batches that wait when a job is cancelled must not delay its end.
-        self.link.client.pause(std::time::Duration::ZERO)?;
-
         let mut rows = Vec::new();
         let mut rest = &buffer[..];
         while let Some(Entry { row, error }) = Entry::take_from(&mut rest) {
@@ -106,8 +157,32 @@ impl<T: 'static, S: Store<T>> BlockingWriter for BatchSender<T, S> {
         }
 
         keep_last_of_keys(&mut rows);
-        if !rows.is_empty() {
-            self.send(rows)?;
+        match &mut self.held {
+            Some(held) => held.add(rows),
+            None => self.send(rows)?,
+        }
+        self.answers.bad.flush(&self.link.client)
+    }
+
+    fn prepare(&mut self) -> Result<Vec<u8>> {
+        self.held.as_mut().map_or(Ok(Vec::new()), Held::prepare)
+    }
+
+    fn commit(&mut self, committable: Vec<u8>, _last: bool) -> Result {
+        let mut rows = Vec::new();
+        let mut bytes = 0;
+        for row in rows_of(&committable)? {
+            bytes += row.key.len() + row.value.len();
+            rows.push(row);
+            if bytes >= BATCH_BYTES {
+                self.send(std::mem::take(&mut rows))?;
+                bytes = 0;
+            }
+        }
+        self.send(rows)?;
+
+        if let Some(held) = &mut self.held {
+            held.release(&committable);
         }
         self.answers.bad.flush(&self.link.client)
     }
