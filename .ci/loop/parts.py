@@ -106,9 +106,17 @@ LONG = [
         "regions::losses::jobs_that_cannot_move",  # The state machine, in regions/tests/moving.rs.
     ),
     *integration("programs", "flights::the_whole_year"),  # January.
+    *integration(
+        "suite",
+        "kafka::sink::mistakes",  # The logins and topics in tests/kafka.
+        "kafka::source::mistakes",
+        "lakes::bucket::",  # The same cases for Iceberg, and the kills in tests/lakes.
+        "lakes::upserts::",
+    ),
 ]
 
-LONG_TIMING = integration(
+LONG_TIMING = [Tests("integration-tests::suite", "*::silence")]  # The timeout of the kit, and each connector's outage.
+LONG_TIMING += integration(
     "cluster",
     "api_speed::",  # The answers, without their times.
     "autoscaler::a_dry_run",  # The simulation of the autoscaler.
@@ -171,6 +179,13 @@ PARTS = [
         paths="^connectors/(object-storage|src/(kit|format/columns|files|iceberg))|lake",
     ),
     Part(
+        "connector-suite",
+        Stage.SYSTEMS,
+        integration("suite"),
+        ["kafka", "lake", "postgres"],
+        paths="^connectors/|^src/testing/connectors|/suite/",
+    ),
+    Part(
         "changes",
         Stage.SYSTEMS,
         integration("changes"),
@@ -192,8 +207,8 @@ PARTS = [
     ),
     Part("timeouts", Stage.ALONE, TIMEOUTS, ["kafka"], paths=PACE, threads=3),
     Part("timing", Stage.ALONE, TIMING, ["kafka", "postgres"], paths=PACE, threads=1),
-    Part("long", Stage.LONG, LONG, ["kafka", "postgres"]),
-    Part("long-timing", Stage.LONG, LONG_TIMING, ["kafka"], threads=1),
+    Part("long", Stage.LONG, LONG, ["kafka", "lake", "postgres"]),
+    Part("long-timing", Stage.LONG, LONG_TIMING, ["kafka", "lake", "postgres"], threads=1),
 ]
 
 BY_NAME = {part.name: part for part in PARTS}

@@ -1,5 +1,6 @@
 """Messages name options of SQL, and a script that follows them works."""
 
+import socket
 import unittest
 
 from engines import attempt, files, folder, run
@@ -8,7 +9,7 @@ from test_connectors import topic
 # A file, the advice that it gets, the value that completes that, and then its row.
 FILES = [
     (b"a,n\nK\xf6ln,1", "'encoding' = 'windows-1252'", "", "Köln,1.0"),
-    (b'a,n\n"x\\"y",1', "'csv.escape-character' = '\\'", "", '"x""y",1.0'),
+    (b'a,n\n"x\\"y",1', "'csv.escape-in-quotes' = '\\'", "", '"x""y",1.0'),
     (b'a,n\n"x" y,1', "'csv.disable-quote-character' = 'true'", "", '"""x"" y",1.0'),
     (b"a;n\nx;1,5", "'csv.decimal-comma' = 'true'", "", "x,1.5"),
     (b"a;n\nx;1'000.5", "'csv.thousands-separator' = ''''", "", "x,1000.5"),
@@ -31,6 +32,13 @@ class Advice(unittest.TestCase):
 
                 ended = attempt(script.format(f", {advice}{value}"), "--format=csv")
                 self.assertEqual((ended.stdout, ended.stderr), (f"a,n\n{row}\n", ""))
+
+    def test_a_scan_does_not_wait_for_ever(self) -> None:
+        with socket.create_server(("127.0.0.1", 0)) as silent:
+            url = f"jdbc:postgresql://127.0.0.1:{silent.getsockname()[1]}/shop"
+            options = f"'connector' = 'jdbc', 'url' = '{url}', 'table-name' = 't', 'outage-timeout' = '1 s'"
+            ended = attempt(f"CREATE TABLE t (n INT) WITH ({options}); SELECT * FROM t")
+        self.assertIn("or raise 'outage-timeout'", ended.stderr)
 
     def test_a_sink_refuses_the_options_for_reading(self) -> None:
         tables = [

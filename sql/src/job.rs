@@ -13,7 +13,7 @@ use crate::script::Script;
 use crate::settings::Settings;
 use crate::shown::{self, state::StateTable};
 use crate::tables::source::{Reading, Stop};
-use crate::tables::{Rows, Table, watermarks};
+use crate::tables::{Rows, Table, Writing, watermarks};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidegate::graph::Identity;
@@ -123,10 +123,13 @@ impl<'a> Builder<'a> {
 
     fn insert(&mut self, table: &Table, answer: Answer) -> Result {
         let keys = answer.flow.calc.keys;
+        let has_changes = answer.changes;
         let rows = self.answer(answer);
 
         let name = format!("into {}", table.name);
-        let sink = table.write(rows, keys, self.settings.on_error())?;
+        let sink =
+            Writing { table, rows, skipped: keys, has_changes, on_error: self.settings.on_error() }
+                .start()?;
         sink.name(&name).uid(&format!("{}{name}", self.prefix));
         Ok(())
     }

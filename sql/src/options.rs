@@ -40,7 +40,7 @@ impl Setting {
     }
 
     pub fn number<T: FromStr>(&self) -> PlanResult<T> {
-        self.value.trim().parse().map_err(|_| self.invalid("a whole number from 0 on"))
+        self.value.trim().parse().map_err(|_| self.invalid("a whole number, such as '100'"))
     }
 
     pub fn duration(&self) -> PlanResult<Duration> {

@@ -18,7 +18,7 @@ mod sink;
 pub mod source;
 pub mod watermarks;
 
-pub use connector::Listed;
+pub use connector::{Listed, Writing};
 pub use custom::{Connector, DeclaredTable};
 pub use declared::{OptionKind, TableOption};
 

@@ -4,7 +4,7 @@ use super::client::HttpClient;
 use super::connection::Connection;
 use super::error::{HttpError, is_transient};
 use super::keys::Keys;
-use crate::kit::advice::Advice;
+use crate::kit::advice::{Advice, SET_ON_ERROR};
 use crate::kit::dead_letters::{BadRecords, OnError};
 use crate::kit::outage::{ExternalSystem, Outage};
 use serde::{Deserialize, Serialize};
@@ -13,13 +13,14 @@ use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::channel::Signal;
 use tidegate_engine::checkpoint::{CheckpointId, StateVisitor};
 use tidegate_engine::clock::Clock;
 use tidegate_engine::error::{Error, Result};
-use tidegate_engine::observe::RecordTap;
+use tidegate_engine::observe::{RecordTap, SubtaskStats};
 use tidegate_engine::operator::Operator;
 use tidegate_engine::operators::{AsyncMap, AsyncSettings, DeadLetter};
 use tidegate_engine::side::{SideBuffer, SideOutput};
@@ -85,6 +86,7 @@ pub struct HttpWriter<T> {
     undelivered: SideBuffer<DeadLetter<Request>>,
     bad: BadRecords,
     tap: RecordTap,
+    stats: Arc<SubtaskStats>,
     url: String,
     /// `true` if a record that can't be delivered fails the job.
     is_strict: bool,
@@ -118,11 +120,27 @@ impl<T: Serialize> HttpWriter<T> {
             undelivered,
             bad: on_error.open_in(context)?,
             tap: context.record_tap(),
+            stats: context.stats(),
             url,
             is_strict: matches!(on_error, OnError::Fail),
             ended: false,
             flushed: false,
         })
+    }
+
+    /// Applies the policy to a record that JSON can't hold.
+    #[cold]
+    fn reject(&mut self, at: Timestamp, value: &T, error: &HttpError) -> Result {
+        if self.is_strict {
+            return Err(Error::user(format_args!(
+                "{error}; to continue without such records, {SET_ON_ERROR}"
+            )));
+        }
+
+        // Here a `NaN` becomes null.
+        let body = serde_json::to_vec(value).unwrap_or_default();
+        self.stats.dead_letters.fetch_add(1, Relaxed);
+        self.bad.add(&error.to_string(), &body, body.len() as u64, || position_by_time(at))
     }
 
     /// Applies the policy to the records that were given up.
@@ -141,8 +159,7 @@ impl<T: Serialize> HttpWriter<T> {
 
             if self.is_strict {
                 let message = format!(
-                    "could not deliver a record: {reason}; to continue without such records, set another policy with \
-                     .on_error(OnError::Skip) or .on_error(DeadLetters::file(..))"
+                    "could not deliver a record: {reason}; to continue without such records, {SET_ON_ERROR}"
                 );
                 let error =
                     if is_transient { Error::external(message) } else { Error::user(message) };
@@ -155,10 +172,7 @@ impl<T: Serialize> HttpWriter<T> {
 
             let length = body.len() as u64;
             // The origin is only known if no exchange lies between source and sink.
-            let origin = letter.origin.unwrap_or_else(|| match at {
-                Timestamp::MIN => "a record without event time".to_owned(),
-                at => format!("event time {at}"),
-            });
+            let origin = letter.origin.unwrap_or_else(|| position_by_time(at));
             self.bad.add(&reason, &body, length, || format!("{origin}, idempotency key {key}"))?;
         }
         Ok(())
@@ -172,6 +186,13 @@ impl<T: Serialize> HttpWriter<T> {
             self.bad.flush()?;
         }
         Ok(())
+    }
+}
+
+fn position_by_time(at: Timestamp) -> String {
+    match at {
+        Timestamp::MIN => "a record without event time".to_owned(),
+        at => format!("event time {at}"),
     }
 }
 
@@ -225,7 +246,10 @@ fn deliver(connection: Arc<Connection>, context: &OpenContext<'_>) -> Deliver {
 
 impl<T: Serialize + 'static> SinkWriter<T> for HttpWriter<T> {
     fn write(&mut self, at: Timestamp, value: T) -> Result {
-        let (key, body) = self.client.encode(&value).map_err(Error::user)?;
+        let (key, body) = match self.client.encode(&value) {
+            Ok(message) => message,
+            Err(error) => return self.reject(at, &value, &error),
+        };
         let key = key.unwrap_or_else(|| self.keys.next(at, &body));
         self.tap.offer_bytes(&body);
         self.calls.process(at, Request { key, body }, &mut Arrived)?;

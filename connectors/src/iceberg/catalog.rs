@@ -2,7 +2,7 @@
 
 use super::table::Table;
 use crate::kit::Tls;
-use crate::kit::advice::{CATALOG_LOGIN, RENAME_SINK, WAREHOUSE};
+use crate::kit::advice::{CATALOG_LOGIN, CATALOG_TLS, RENAME_SINK, WAREHOUSE};
 use crate::kit::bucket::{explained, wait};
 use crate::kit::http::{body_of, client_for, root_cause};
 use http::{Method, Request, header};
@@ -319,5 +319,8 @@ impl Catalog {
 
 fn unanswered(error: reqwest::Error) -> Error {
     let cause = root_cause(&error);
+    if cause.to_lowercase().contains("certificate") {
+        return Error::external(format_args!("{cause}; check the URL and {CATALOG_TLS}"));
+    }
     Error::external(format_args!("{cause}; check the URL, and that the catalog runs"))
 }

@@ -43,7 +43,7 @@ impl Wanted<'_> {
             return self.new_table().map(drop);
         };
         self.extended_schema(&table)?;
-        table.list(&format!("{}/_tidegate", table.data_folder())).map(drop)
+        table.check_access()
     }
 
     pub fn find_or_create(&self, catalog: &mut Catalog) -> Result<Table> {
@@ -51,12 +51,16 @@ impl Wanted<'_> {
             return Ok(table);
         }
         catalog.create(self.new_table()?)?;
-        catalog.load()?.ok_or_else(|| {
+        let table = catalog.load()?.ok_or_else(|| {
             Error::external(format_args!(
                 "could not create the table {}: its name is taken",
                 catalog.access.table
             ))
-        })
+        })?;
+
+        // Before the table existed, nothing told its bucket.
+        table.check_access()?;
+        Ok(table)
     }
 
     /// Returns the table with a column for each field.
@@ -149,7 +153,7 @@ impl Wanted<'_> {
         if let Err(misfit) = conform(&StructArray::new_null(self.columns.clone(), 0), &columns) {
             return Err(Error::user(format_args!(
                 "the records don't fit the table {name}: {}; change the type or the table (a new field of the record gets its \
-                 column if it is an Option)",
+                 column if it may be null)",
                 misfit.describe("field")
             )));
         }

@@ -98,6 +98,11 @@ impl Table {
         update.into()
     }
 
+    /// Fails if the bucket refuses the keys.
+    pub fn check_access(&self) -> Result {
+        self.list(&format!("{}/_tidegate", self.data_folder())).map(drop)
+    }
+
     /// Fails unless the table takes files of deleted positions.
     pub fn check_upserts(&self) -> Result {
         match self.metadata.format_version() {

@@ -51,9 +51,10 @@ impl Outage {
 
 /// Returns `true` if a broker is connected and answers in time.
 fn answers(broker: &Broker) -> bool {
-    // An idle broker sends nothing either; its silence only counts if a request waits.
-    let late = broker.waitresp_cnt > 0 && broker.rxidle > ANSWER_LIMIT.as_micros() as i64;
-    broker.state == "UP" && !late
+    let has_answered = broker.rxidle <= ANSWER_LIMIT.as_micros() as i64;
+    // An idle broker sends nothing either. But the connection to a coordinator may stay idle while all others fail.
+    let is_idle = broker.waitresp_cnt == 0 && broker.source != "logical";
+    broker.state == "UP" && (has_answered || is_idle)
 }
 
 #[cfg(test)]
@@ -70,6 +71,7 @@ mod tests {
         assert!(answers(&broker("UP", 0, 99_000_000)));
         assert!(!answers(&broker("UP", 1, 9_000_000)));
         assert!(!answers(&broker("CONNECT", 0, 0)));
+        assert!(!answers(&Broker { source: "logical".to_owned(), ..broker("UP", 0, 99_000_000) }));
     }
 
     #[test]

@@ -53,6 +53,7 @@ declare_advice! {
     SET_ON_ERROR = "set another policy with .on_error(OnError::Skip) or .on_error(DeadLetters::file(..))";
     SET_DEAD_LETTERS = "set .on_error(DeadLetters::file(..))";
     ALLOW_REEMIT = ".allow_reemit(true)";
+    ALLOW_NULL = "use an Option";
     RENAME_SINK = "give the sink another .uid(..)";
     RENAME_FIELD = "name the right one with #[serde(rename = \"..\")]";
 
@@ -80,6 +81,7 @@ declare_advice! {
 
     // Iceberg
     CATALOG_LOGIN = ".credential(..) or .token(..)";
+    CATALOG_TLS = ".tls(..)";
     WAREHOUSE = ".warehouse(..)";
     PARTITION_BY = ".partition_by(..)";
 

@@ -22,6 +22,9 @@ use tokio::runtime::Runtime;
 const PART_BYTES: u64 = 8 << 20;
 const CONCURRENT_PARTS: usize = 3;
 
+/// Such a file has the short timeout of requests, so that a bucket that hangs shows soon.
+const MAX_SMALL_BYTES: usize = 1 << 20;
+
 /// Returns the runtime that drives the connections to all buckets and catalogs.
 pub(crate) fn runtime() -> io::Result<&'static Runtime> {
     static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(start_runtime);
@@ -171,7 +174,9 @@ impl Bucket {
     }
 
     pub fn put(&self, url: &str, bytes: Vec<u8>) -> io::Result<()> {
-        self.ask(self.0.uploads.put(&key(url)?, bytes.into())).map(drop)
+        let client =
+            if bytes.len() <= MAX_SMALL_BYTES { &self.0.requests } else { &self.0.uploads };
+        self.ask(client.put(&key(url)?, bytes.into())).map(drop)
     }
 
     /// Copies a local file into an object, which appears as a whole.

@@ -1,6 +1,7 @@
 //! The reasons why a value doesn't fit a type or a schema, with the path of the field.
 
 use super::short_name;
+use crate::kit::advice::ALLOW_NULL;
 use serde::de::{Expected, Unexpected};
 use std::fmt;
 
@@ -126,7 +127,7 @@ impl serde::de::Error for Misfit {
     fn invalid_type(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
         match found {
             Unexpected::Unit => {
-                Self::value(format_args!("expected {expected}, found null; use an Option"))
+                Self::value(format_args!("expected {expected}, found null; {ALLOW_NULL}"))
             }
             _ => Self::mismatch(format_args!("expected {expected}, found {found}")),
         }

@@ -35,6 +35,9 @@ const MIN_STATEMENT_TIMEOUT: Duration = Duration::from_secs(10);
 /// error names the real reason.
 const TIMEOUT_STEP: Duration = Duration::from_secs(1);
 
+/// Shortest time that a transaction may be idle. Until the server ends it, that of a frozen or lost run blocks its successor.
+const MIN_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// An open connection, and the columns of the target that it was last used for.
 pub(super) struct Session {
     client: postgres::Client,
@@ -68,9 +71,11 @@ impl Session {
         // Otherwise a lock that is never released, or a disk that hangs, would block the job for ever.
         let millis = |timeout: Duration| timeout.as_millis().clamp(1, i32::MAX as u128);
         let begin = format!(
-            "BEGIN; SET LOCAL lock_timeout = {}; SET LOCAL statement_timeout = {}; {settings}",
+            "BEGIN; SET LOCAL lock_timeout = {}; SET LOCAL statement_timeout = {}; \
+             SET LOCAL idle_in_transaction_session_timeout = {}; {settings}",
             millis(self.lock_timeout),
-            millis(self.statement_timeout)
+            millis(self.statement_timeout),
+            millis(MIN_IDLE_TIMEOUT.max(self.lock_timeout / 2))
         );
         Ok(self.client()?.batch_execute(&begin)?)
     }
@@ -250,13 +255,22 @@ mod tests {
     use std::thread;
 
     #[test]
-    fn an_idle_transaction_that_the_server_ends_has_its_own_advice() {
+    fn the_server_ends_an_idle_transaction_and_that_is_an_outage() {
         let Some(url) = real_server() else { return };
         let (_open, closed) = bounded(0);
         let name = format!("idle {}", std::process::id());
         let mut server = Server::parse(&url).unwrap();
         server.config.application_name(&name);
         let mut connection = Connection::new(server, Duration::ZERO, closed);
+        let limit = connection.run_once(|session| {
+            session.begin("")?;
+            Ok(session
+                .client()?
+                .query_one("SHOW idle_in_transaction_session_timeout", &[])?
+                .get::<_, String>(0))
+        });
+        assert_eq!(limit.unwrap(), "30s");
+
         // Long enough for the first call to return on a busy machine.
         let idle = "SET LOCAL idle_in_transaction_session_timeout = 1000";
         connection.run_once(|session| session.begin(idle)).unwrap();
@@ -264,8 +278,7 @@ mod tests {
         let sessions = "SELECT 1 FROM pg_stat_activity WHERE application_name = $1";
         while !client.query(sessions, &[&name]).unwrap().is_empty() {}
         let failure = connection.run_once(|session| session.begin(""));
-        let error = connection.explain("write rows", failure.unwrap_err());
-        assert!(error.message().contains("raise it for the user of the URL"), "{error}");
+        assert!(failure.unwrap_err().is_outage());
     }
 
     #[test]

@@ -180,10 +180,6 @@ pub(super) fn explain(config: &Config, action: impl Display, failure: Failure) -
 
     let advice = match error.code() {
         Some(&SqlState::INSUFFICIENT_PRIVILEGE) => "grant the privilege to the user of the URL",
-        Some(&SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT) => {
-            "the input paused for longer than idle_in_transaction_session_timeout allows: raise it for the user of the \
-             URL, or take checkpoints"
-        }
         // The classes of a refused login and of an unknown database.
         Some(code) if ["28", "3D"].contains(&class(code)) => &format!("check {DATABASE_LOGIN}"),
         _ => "change the table or the records",
@@ -201,7 +197,12 @@ pub(super) fn is_transient(error: &postgres::Error) -> bool {
 
     // Connection, rollback, resources, operator intervention and system errors.
     ["08", "40", "53", "57", "58"].contains(&class(code))
-        || [SqlState::LOCK_NOT_AVAILABLE, SqlState::READ_ONLY_SQL_TRANSACTION].contains(code)
+        || [
+            SqlState::LOCK_NOT_AVAILABLE,
+            SqlState::READ_ONLY_SQL_TRANSACTION,
+            SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT,
+        ]
+        .contains(code)
 }
 
 /// Returns `true` if other transactions were in the way, or too much work for the timeout.
@@ -240,7 +241,11 @@ fn cause(error: &postgres::Error) -> String {
             Some(detail) => format!("{} ({})", error.message(), detail.trim_end_matches('.')),
             None => error.message().to_owned(),
         },
-        None => error.to_string(),
+        // The client's own words, such as "error performing TLS handshake", lack the reason.
+        None => match std::error::Error::source(error) {
+            Some(reason) => format!("{error}: {reason}"),
+            None => error.to_string(),
+        },
     }
 }
 

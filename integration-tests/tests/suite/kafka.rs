@@ -58,7 +58,8 @@ impl Fixture for Topics {
     }
 
     fn mistakes(&self) -> &[Mistake] {
-        &[Mistake::Password, Mistake::Certificate, Mistake::Table]
+        // The broker creates the missing topic of a sink.
+        &[Mistake::Password, Mistake::Certificate]
     }
 
     fn advertisement(&self, port: u16) -> Option<Vec<u8>> {

@@ -144,10 +144,46 @@ fn a_batch_has_the_last_row_of_each_key_and_a_retry_only_the_unwritten_ones() {
     let memory = Memory { failures: 1, ..Memory::default() };
     let env = StreamEnv::with_parallelism(1);
     env.source("one turn", Values::new([()]))
-        .flat_map(|()| [11, 12, 21, 13])
+        .flat_map(|()| [11_u8, 12, 21, 13])
         .sink("memory", StoreSink::at_once(memory.clone()));
 
     env.execute("batches").unwrap();
 
     assert_eq!(*memory.calls.lock(), [vec![12, 21, 13], vec![21, 13]]);
+}
+
+#[test]
+fn a_committed_store_that_is_full_takes_a_checkpoint_early() {
+    /// Each number is its own key, with 1 MB.
+    struct Large(u8);
+
+    impl Store<Large> for Memory {
+        fn encode(&self, Large(number): &Large, row: &mut Row) -> Result<(), String> {
+            row.key.push(*number);
+            row.value = vec![*number; 1 << 20];
+            Ok(())
+        }
+
+        fn write(&self, _: &mut (), batch: &Batch) -> Result<Vec<Outcome>> {
+            Store::<u8>::write(self, &mut (), batch)
+        }
+    }
+
+    let folder = tempfile::tempdir().unwrap();
+    let mut env = integration_tests::victims::recovering(1, folder.path());
+    env.settings_mut().slice = 1;
+    env.settings_mut().checkpoints.as_mut().unwrap().interval = Some(Duration::from_secs(3600));
+    let memory = Memory::default();
+    let numbers = env.source(
+        "numbers",
+        Generator::new(u64::MAX, |number| Large((number % 40) as u8)).per_second(100.0),
+    );
+    numbers.sink("memory", StoreSink::at_once(memory.clone()).committed());
+
+    let job = env.start("full").unwrap();
+    integration_tests::until("rows are committed", || memory.times_asked(0) > 0);
+    integration_tests::until("a checkpoint is counted", || {
+        job.telemetry().checkpoints.latest().counts.completed > 0
+    });
+    job.cancel();
 }

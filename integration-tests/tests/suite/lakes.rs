@@ -1,4 +1,5 @@
 //! Tables of Iceberg with the proxy before their catalog, and Parquet in a bucket with the proxy before that.
+//! Parquet holds any sample, so none is a bad record there.
 
 use crate::new_rows;
 use integration_tests::processes::{ONE_AUTHORITY, root, run_command};
@@ -16,7 +17,7 @@ mod upserts {
 }
 
 mod bucket {
-    super::sink_suite!(super::Lake<{ super::PARQUET }>);
+    super::sink_suite!(super::Lake<{ super::PARQUET }>: values, kills, cuts, old_run, outage, silence, mistakes, other_target);
 }
 
 const APPENDS: u8 = 0;

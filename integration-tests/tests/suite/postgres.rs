@@ -98,9 +98,9 @@ impl<const HAS_KEY: bool> SinkFixture for Tables<HAS_KEY> {
     }
 
     fn write(target: &Target, changes: DataStream<Change<i64, Sample>>) -> Result {
-        let sink = PostgresSink::table(&target.table)
-            .url(url_of(target))
-            .outage_timeout(target.outage_timeout);
+        // The transaction of a frozen run keeps its locks for half of this time.
+        let timeout = target.outage_timeout.min(Duration::from_secs(60));
+        let sink = PostgresSink::table(&target.table).url(url_of(target)).outage_timeout(timeout);
         if HAS_KEY {
             changes.sink("table", sink.upsert_on(["id"]).changes());
         } else {
@@ -134,7 +134,8 @@ impl SourceFixture for Tables<true> {
             .slot(&target.table);
         let source = source.outage_timeout(target.outage_timeout).on_error(target.on_error());
 
-        // A row that is inserted during the snapshot may come in the log, too. The table is the same.
+        // A row that is inserted during the snapshot may come in the log, too. So this only shows that none is lost or
+        // wrong; `tests/changes/` counts them.
         let changes = env.source("table", source).with_old_rows();
         Ok(new_rows(changes.filter(|change| change.before.is_none()).boxed()))
     }

@@ -61,6 +61,11 @@ impl Value {
         if count == 1 { std::slice::from_ref(self) } else { self.items() }
     }
 
+    /// Turns `-0.0` into `0.0`, so that equal keys have the same text.
+    pub fn without_negative_zero(self) -> Self {
+        if let Value::Float(number) = self { (number.0 + 0.0).into() } else { self }
+    }
+
     pub fn is_null(&self) -> bool {
         matches!(self, Value::Null)
     }

@@ -112,7 +112,15 @@ pub struct Writing<'a> {
     pub rows: Rows,
     /// The number of values before the columns in each row.
     pub skipped: usize,
+    /// The query updates or deletes its rows.
+    pub has_changes: bool,
     pub on_error: OnError,
+}
+
+impl Writing<'_> {
+    pub fn start(self) -> PlanResult<SinkHandle> {
+        self.table.connector.write(self)
+    }
 }
 
 /// The place of a table's rows. A plan calls only the methods that its [`Abilities`] promise.

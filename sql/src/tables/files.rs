@@ -1,9 +1,7 @@
 //! The connector `filesystem`: files, folders and patterns, here or in an object store.
 
 use super::avro_schema::ReadWith;
-use super::connector::{
-    Abilities, Declaration, Listed, OUTAGE_OPTIONS, Reads, TableConnector, Writing,
-};
+use super::connector::{Abilities, Declaration, Listed, Reads, TableConnector, Writing};
 use super::declared::declare_options;
 use super::format::{Format, Kind};
 use super::source::{Matching, Reading};
@@ -33,11 +31,13 @@ declare_options! { OPTIONS:
     ROLL_INTERVAL = "sink.rolling-policy.rollover-interval": Time;
     /// Begins a new file at this size.
     FILE_SIZE = "sink.rolling-policy.file-size": Size;
+    /// The time for which a sink waits for a bucket that fails.
+    OUTAGE_TIMEOUT = "outage-timeout": Time;
 }
 
 pub const FILESYSTEM: Listed = Listed {
     name: "filesystem",
-    options: &[OPTIONS, OUTAGE_OPTIONS],
+    options: &[OPTIONS],
     open: &|declared| Ok(Box::new(Files::new(declared)?)),
 };
 
@@ -111,6 +111,11 @@ impl Files {
         let outage_timeout = declared.outage_timeout()?;
 
         let Declaration { options, table, partitions, warnings, .. } = declared;
+        if let (Kind::Avro | Kind::Parquet, Some(option)) =
+            (format.kind, options.get(ENCODING).or(options.get(RECORD_SIZE)))
+        {
+            refuse!(at: option.position, "'{}' is only for files of text; remove it", option.name);
+        }
         let is_partitioned = !partitions.is_empty();
         if is_partitioned {
             warnings.push(format!(

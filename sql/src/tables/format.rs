@@ -7,7 +7,8 @@ use arrow::datatypes::TimeUnit;
 use tidegate_connectors::format::SchemaRegistry;
 use tidegate_connectors::format::text::{Csv, Numbers};
 
-const ESCAPE: &str = "escape-character";
+/// Flink's `escape-character` also works outside of quotes, so this has another name.
+const ESCAPE: &str = "escape-in-quotes";
 const NO_QUOTES: &str = "disable-quote-character";
 const DECIMAL_COMMA: &str = "decimal-comma";
 const THOUSANDS: &str = "thousands-separator";
@@ -194,7 +195,9 @@ impl Format {
         let own = [ESCAPE, NO_QUOTES, DECIMAL_COMMA, THOUSANDS]
             .map(|name| format!("{}{name}", self.prefix));
         let mut names = own.iter().map(String::as_str).chain(of_connector.iter().copied());
-        match names.find_map(|name| self.options.get(name)) {
+        match names
+            .find_map(|name| self.options.get(name).filter(|option| option.flag().unwrap_or(true)))
+        {
             Some(option) => {
                 refuse!(at: option.position, "'{}' is only for reading; write to a table without it", option.name)
             }

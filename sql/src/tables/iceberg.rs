@@ -3,6 +3,7 @@
 use super::connector::{Abilities, Declaration, Listed, TLS_OPTIONS, TableConnector, Writing};
 use super::declared::declare_options;
 use super::{Accepts, Table, sink};
+use crate::options::Setting;
 use crate::problem::{PlanResult, refuse};
 use crate::row::layout::{Notation, Rules};
 use crate::row::types;
@@ -33,9 +34,11 @@ declare_options! { OPTIONS:
     TOKEN_URL = "oauth2-server-uri": Text;
     /// A fixed bearer token.
     TOKEN = "token": Secret;
-    /// Signs requests with the keys of AWS for this service, such as `glue` or `s3tables`.
+    /// Signs requests with the keys of AWS. By default, each of the next two options turns that on.
+    SIGNS = "rest.sigv4-enabled": Flag;
+    /// The service for the signature, such as `glue` or `s3tables`.
     SIGNING_NAME = "rest.signing-name": Text;
-    /// The region for `rest.signing-name`.
+    /// The region for the signature.
     SIGNING_REGION = "rest.signing-region": Text;
     /// Only `2`.
     VERSION = "format-version": Number or "2";
@@ -93,15 +96,19 @@ fn open(declared: Declaration<'_>) -> PlanResult<Box<dyn TableConnector>> {
             SCOPE => sink.scope(&option.value),
             TOKEN_URL => sink.token_url(&option.value),
             TOKEN => sink.token(&option.value),
-            SIGNING_NAME | SIGNING_REGION => sink.sign_for(
-                &options.required(SIGNING_NAME)?.value,
-                &options.required(SIGNING_REGION)?.value,
-            ),
             ROLL_INTERVAL => sink.roll_every(option.duration()?),
             FILE_SIZE => sink.roll_bytes(option.bytes()?),
             OUTAGE_TIMEOUT => sink.outage_timeout(option.duration()?),
             _ => sink,
         };
+    }
+
+    let names_signature = options.get(SIGNING_NAME).or(options.get(SIGNING_REGION)).is_some();
+    if options.read(SIGNS, Setting::flag)?.unwrap_or(names_signature) {
+        sink = sink.sign_for(
+            &options.required(SIGNING_NAME)?.value,
+            &options.required(SIGNING_REGION)?.value,
+        );
     }
     Ok(Box::new(sink))
 }
@@ -114,7 +121,7 @@ impl TableConnector for IcebergSink {
 
     fn write(
         &self,
-        Writing { table, rows, skipped, on_error }: Writing<'_>,
+        Writing { table, rows, skipped, on_error, .. }: Writing<'_>,
     ) -> PlanResult<SinkHandle> {
         let rules = Rules { notation: Notation::Arrow, ..Rules::default() };
         let layout = table.written_layout(&table.physical(), skipped, &rules);

@@ -12,6 +12,7 @@ use crate::options::{Options, Setting};
 use crate::problem::{PlanResult, refuse};
 use crate::row::layout::{KeyRow, Layout, Notation, Rules, TableRow};
 use crate::row::{Row, RowChange, Value, text, types};
+use std::num::NonZeroU32;
 use tidegate::operator::Clock;
 use tidegate::prelude::*;
 use tidegate::stream::SinkHandle;
@@ -210,7 +211,7 @@ impl Kafka {
                 OUTAGE_TIMEOUT => sink.outage_timeout(option.duration()?),
                 SPILL_DIR => sink.spill_dir(&option.value),
                 TRANSACTION_SIZE => sink.max_epoch_bytes(option.bytes()?),
-                UNACKNOWLEDGED => sink.max_unacknowledged(option.number()?),
+                UNACKNOWLEDGED => sink.max_unacknowledged(option.number::<NonZeroU32>()?.get()),
                 _ => sink,
             };
         }
@@ -218,7 +219,7 @@ impl Kafka {
             sink = match name {
                 "bootstrap.servers" => sink.bootstrap_servers(&option.value),
                 "transaction.timeout.ms" => sink.transaction_timeout(option.duration()?),
-                "group.id" | "auto.offset.reset" | "isolation.level" => sink,
+                "group.id" | "auto.offset.reset" | "isolation.level" | "max.poll.records" => sink,
                 _ => sink.property(name, &option.value),
             };
         }
@@ -267,6 +268,7 @@ impl Kafka {
                 "bootstrap.servers" => source.bootstrap_servers(&option.value),
                 "group.id" => source.group_id(&option.value),
                 "transaction.timeout.ms" => source,
+                "max.poll.records" => source.max_poll_records(option.number()?),
                 _ => source.property(name, &option.value),
             };
         }

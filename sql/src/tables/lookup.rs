@@ -43,7 +43,10 @@ impl LookupTable {
         let parts = key.key_columns(self.keys.len()).iter().zip(&self.keys);
         let stored = parts.map(|(value, (column, compared_as))| {
             let stored_as = self.table.columns[*column].data_type();
-            cast(value, compared_as, stored_as).ok().filter(|_| !value.is_missing())
+            cast(value, compared_as, stored_as)
+                .ok()
+                .filter(|_| !value.is_missing())
+                .map(Value::without_negative_zero)
         });
         stored.collect()
     }

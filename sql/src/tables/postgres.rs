@@ -162,6 +162,7 @@ impl TableConnector for Postgres {
                 url: self.url.clone(),
                 table: self.table.clone(),
                 query: self.query(&columns, "true"),
+                timeout: self.outage_timeout,
             };
             return Ok(reading.with(json_layout(&columns), scan));
         };

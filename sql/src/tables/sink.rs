@@ -3,12 +3,10 @@
 use super::connector::Writing;
 use super::format::Format;
 use super::{Rows, Table};
-use crate::problem::PlanResult;
 use crate::row::layout::{Layout, Rules, TableRow};
 use crate::row::{Row, RowChange, Value, types};
 use arrow::datatypes::{DataType, Fields};
 use tidegate::prelude::*;
-use tidegate::stream::SinkHandle;
 
 impl Table {
     fn written(&self) -> Vec<usize> {
@@ -50,11 +48,6 @@ impl Table {
             )
         };
         Layout::new(&columns.iter().map(place).collect::<Vec<_>>(), 0, rules)
-    }
-
-    /// Writes rows that start with `keys` extra values.
-    pub fn write(&self, rows: Rows, keys: usize, on_error: OnError) -> PlanResult<SinkHandle> {
-        self.connector.write(Writing { table: self, rows, skipped: keys, on_error })
     }
 
     /// Returns the layout of Debezium's envelopes, and the rows for it. As in Flink, an update is a deletion and an insertion.
@@ -121,7 +114,7 @@ pub(super) fn upserts(
     let layout = table.written_layout(columns, skipped, rules);
 
     let changes = rows.map(move |change| Change {
-        key: key.row(change.row().iter().cloned().collect()),
+        key: key.row(change.row().iter().cloned().map(Value::without_negative_zero).collect()),
         before: None,
         after: change.after.map(|row| layout.row(row)),
     });

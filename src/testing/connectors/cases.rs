@@ -45,7 +45,12 @@ fn try_limits(scene: &mut Scene, limits: Range<usize>) {
         return limits.for_each(|limit| try_limits(scene, limit..limit + 1));
     }
     let (field, _) = LIMITS[limits.start];
-    assert!(error.contains(field), "the refusal doesn't name the field '{field}': {error}");
+    // An error that quotes the whole row has all names.
+    let first_named = LIMITS.iter().filter_map(|(name, _)| Some((error.find(name)?, *name))).min();
+    assert!(
+        first_named.is_some_and(|(_, name)| name == field),
+        "the refusal doesn't name the field '{field}' first: {error}"
+    );
     println!("refused: {error:.300}");
 }
 
@@ -88,7 +93,7 @@ pub fn cuts(mut scene: Scene) {
                 break;
             }
             let direction = if armed % 2 == 0 { Direction::Answer } else { Direction::Request };
-            let after = scene.below(2 * armed + 1);
+            let after = scene.below(4 * (armed / 2) + 1);
             scene.network().cut = Some(Cut { direction, after });
             armed += 1;
         }
@@ -99,10 +104,7 @@ pub fn cuts(mut scene: Scene) {
     }
 
     scene.finish(&mut job, &mut process).expect("the job outlasts the cuts");
-    assert!(
-        armed > 1 || scene.network().cut.is_none(),
-        "nothing was cut; use the address of the target"
-    );
+    assert!(armed > 2, "no request and answer were cut; connect to the address of the target");
     scene.assert_promise(&job);
 }
 
@@ -125,6 +127,7 @@ pub fn old_run(mut scene: Scene) {
 
     if scene.has_network() {
         scene.network().recover();
+        old.wait("its requests are delivered", |_| scene.network().held_requests == 0);
     }
     old.signal(Signal::CONT);
     park_timeout(WAKING_TIME);
@@ -191,6 +194,10 @@ pub fn bad_record(mut scene: Scene) {
 
 /// Each of the fixture's mistakes ends the job with one line, before its first record.
 pub fn mistakes(mut scene: Scene) {
+    // A connector that always fails must not pass.
+    let mut right = scene.job(1);
+    drop(scene.warm_up(&mut right));
+
     for mistake in scene.subject.fixture().mistakes().to_vec() {
         let mut job = scene.job(0);
         let target = &mut job.order.target;
@@ -210,7 +217,12 @@ pub fn mistakes(mut scene: Scene) {
             let report = process.wait_or_end("it starts", |report| report.checkpoints > 1);
             assert!(report.end.is_some(), "the job starts with the mistake {mistake:?}");
         }
-        assert_one_line(&process.wait_for_end().expect_err("the mistake is noticed"));
+        let error = process.wait_for_end().expect_err("the mistake is noticed");
+        assert_one_line(&error);
+        assert!(
+            mistake != Mistake::Table || error.contains(&job.order.target.table),
+            "the error lacks the table: {error}"
+        );
     }
 }
 

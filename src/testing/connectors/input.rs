@@ -24,6 +24,11 @@ pub struct Sample {
 }
 
 impl Sample {
+    /// Returns the output for a record that a lookup finds no row for.
+    pub(super) fn missing() -> Self {
+        Sample { note: Some("no row".to_owned()), ..Sample::numbered(0) }
+    }
+
     fn numbered(number: u64) -> Self {
         Sample {
             id: number as i64,

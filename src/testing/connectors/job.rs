@@ -129,7 +129,7 @@ impl Order {
                 let ids = self.changes(env, |_| {}).map(|change| change.key).boxed();
                 // With the id that was asked for, the row of another key shows.
                 look_up(&self.target, ids)
-                    .filter_map(|(id, row)| Some(Sample { id, ..row? }))
+                    .map(|(id, row)| Sample { id, ..row.unwrap_or_else(Sample::missing) })
                     .boxed()
             }
         };

@@ -30,7 +30,13 @@ pub(super) struct Process {
 
 impl Process {
     pub fn start(order: &Order, variables: Vec<(String, String)>) -> Self {
-        let log = File::options().create(true).append(true).open(order.folder.join("log"));
+        let open_log = || {
+            File::options()
+                .create(true)
+                .append(true)
+                .open(order.folder.join("log"))
+                .expect("the folder takes the log")
+        };
         let test = thread::current();
         let mut child = Command::new(std::env::current_exe().expect("the test has a program"))
             .args([
@@ -44,14 +50,15 @@ impl Process {
             .envs(variables)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            .stderr(log.expect("the folder takes the log"))
+            .stderr(open_log())
             .spawn()
             .expect("the test can be started again");
 
         let report = Arc::<Mutex<Report>>::default();
         let latest = report.clone();
         let output = child.stdout.take().expect("it is piped");
-        thread::spawn(move || read_reports(output, &latest));
+        let log = open_log();
+        thread::spawn(move || read_reports(output, log, &latest));
         Process { child, report, allowed: 0, folder: order.folder.clone() }
     }
 
@@ -131,12 +138,14 @@ impl Drop for Process {
     }
 }
 
-fn read_reports(output: ChildStdout, latest: &Mutex<Report>) {
+fn read_reports(output: ChildStdout, mut log: File, latest: &Mutex<Report>) {
     for line in BufReader::new(output).lines().map_while(Result::ok) {
         if let Some((_, json)) = line.split_once(REPORT_MARK)
             && let Ok(report) = serde_json::from_str(json)
         {
             *latest.lock() = report;
+        } else {
+            let _ = writeln!(log, "{line}");
         }
     }
     // With two lines, no case takes it for a refusal.

@@ -143,7 +143,14 @@ impl Scene {
     }
 
     pub(super) fn expected(&self, job: &Job) -> Vec<Sample> {
-        self.rows(&job.order.input, 0..job.order.input.count)
+        let input = &job.order.input;
+        let mut rows = self.rows(input, 0..input.count);
+        if let Subject::Lookup(_) = self.subject {
+            let is_missing = |id: &i64| rows.binary_search_by_key(id, |row| row.id).is_err();
+            let missing: Vec<_> = (0..input.count as i64).filter(is_missing).collect();
+            rows.extend(missing.into_iter().map(|id| Sample { id, ..Sample::missing() }));
+        }
+        rows
     }
 
     pub(super) fn start(&mut self, job: &Job) -> Process {

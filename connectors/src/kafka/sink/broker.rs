@@ -168,6 +168,10 @@ impl Broker for KafkaBroker {
         self.track_outage(self.progress.markers(&self.closing))
     }
 
+    fn servers(&self) -> &str {
+        self.settings.client.servers()
+    }
+
     fn pause(&self, tries: u32) -> bool {
         thread::park_timeout(retry_delay(tries));
 

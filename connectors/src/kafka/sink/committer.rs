@@ -63,7 +63,8 @@ impl<B: Broker> Committer<B> {
                     );
                     if !self.broker.pause(tries) {
                         return Err(Error::external(format_args!(
-                            "the output of checkpoint {checkpoint} can't be committed to Kafka: {why}"
+                            "the output of checkpoint {checkpoint} can't be committed to Kafka at {}: {why}",
+                            self.broker.servers()
                         )));
                     }
                 }

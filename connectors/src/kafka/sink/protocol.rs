@@ -117,6 +117,9 @@ pub(crate) trait Broker {
 
     /// Waits before the next attempt. Returns `false` after too many of them.
     fn pause(&self, tries: u32) -> bool;
+
+    /// Returns the addresses of the brokers, for errors.
+    fn servers(&self) -> &str;
 }
 
 /// A producer with one epoch.

@@ -25,7 +25,8 @@ pub(super) struct EpochFile {
 
 impl EpochFile {
     fn create(folder: &Path) -> Result<Self> {
-        let file = tempfile::tempfile_in(folder).map_err(|error| unwritable(folder, &error))?;
+        let created = std::fs::create_dir_all(folder).and_then(|()| tempfile::tempfile_in(folder));
+        let file = created.map_err(|error| unwritable(folder, &error))?;
         Ok(EpochFile { file, segments: Vec::new() })
     }
 
@@ -253,10 +254,10 @@ mod tests {
     }
 
     #[test]
-    fn an_error_names_the_missing_folder() {
-        let mut spiller = Spiller::new("/nowhere/at/all".into(), Closed::default());
+    fn an_error_names_the_folder_that_can_not_be_created() {
+        let mut spiller = Spiller::new("/dev/null/spill".into(), Closed::default());
         let error = spiller.write(&mut Committable::buffer()).unwrap_err();
-        assert!(error.message().contains("/nowhere/at/all"), "{error}");
+        assert!(error.message().contains("/dev/null/spill"), "{error}");
         assert!(error.message().contains(".spill_dir"), "{error}");
     }
 }

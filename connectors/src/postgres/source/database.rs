@@ -29,6 +29,11 @@ impl Database {
         Ok(Database { settings: Arc::new(settings.clone()), server, connection })
     }
 
+    /// Shows the outages of queries in a subtask's metrics. Only they tell a server that hangs from a quiet log.
+    pub fn show_outages(&mut self, context: &OpenContext<'_>) {
+        self.connection.show_outages(context);
+    }
+
     /// Returns the timer for outages of the log. A server may refuse to send it while it answers queries.
     pub fn log_outage(&self, context: &OpenContext<'_>) -> Outage {
         let gauge = context.metrics().add_group("postgres").gauge("silence.seconds");

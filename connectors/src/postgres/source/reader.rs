@@ -73,7 +73,8 @@ impl<R> PostgresReader<R> {
         };
 
         let (_open, closed) = bounded(0);
-        let database = Database::new(&source.settings, closed)?;
+        let mut database = Database::new(&source.settings, closed)?;
+        database.show_outages(context);
         let (sender, events) = mpsc::channel(MAX_QUEUED_EVENTS);
         let metrics = context.metrics().add_group("postgres");
 

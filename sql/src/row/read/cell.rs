@@ -62,7 +62,9 @@ impl Cell<'_> {
         match parsed {
             Err(_) if is_null_word(field) => Ok(Value::Null),
             Err(reason) if data_type.is_numeric() => {
-                Err(reason + &Numbers::advice(field.trim(), |number| parse(number).is_ok()))
+                let advice = Numbers::advice(field.trim(), |number| parse(number).is_ok());
+                let is_replacement = !advice.is_empty() && !self.rules.numbers.is_plain();
+                Err(reason + &advice + if is_replacement { " instead" } else { "" })
             }
             parsed => parsed,
         }

@@ -4,8 +4,8 @@ use crate::row::layout::{Layout, Notation, Rules, TableRow};
 use crate::row::text::{self, Style};
 use crate::row::types::{self, TIMESTAMP};
 use arrow::datatypes::DataType::{self, Boolean, Float32, Float64, Int32};
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use std::fmt::Debug;
 use tidegate::prelude::Timestamp;
 use tidegate_connectors::format::fields::FieldReader;
@@ -18,7 +18,7 @@ const DESCRIPTORS: &[u8] = b"\n\x13\n\x01r\"\x0e\n\x01R\x12\x09\n\x01x\x18\x01 \
 const AVRO_SCHEMA: &str =
     r#"{"type": "record", "name": "R", "fields": [{"name": "x", "type": "double"}]}"#;
 
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 struct Record<T> {
     x: T,
 }
@@ -34,7 +34,7 @@ enum Format {
     Protobuf,
 }
 
-fn decode<T: DeserializeOwned + 'static>(field: &str, format: Format) -> Option<T> {
+fn decode<T: Serialize + DeserializeOwned + 'static>(field: &str, format: Format) -> Option<T> {
     let double = field.parse::<f64>().unwrap_or_default();
     let decoded = match format {
         Format::Csv => CsvRow::<T>::new(["x"]).decode(&Message::new(field.as_bytes())),
@@ -55,7 +55,10 @@ fn decode<T: DeserializeOwned + 'static>(field: &str, format: Format) -> Option<
     if let Decoded::Record(record) = decoded { Some(record) } else { None }
 }
 
-fn in_rust<T: DeserializeOwned + Debug + 'static>(field: &str, format: Format) -> Option<String> {
+fn in_rust<T: Serialize + DeserializeOwned + Debug + 'static>(
+    field: &str,
+    format: Format,
+) -> Option<String> {
     let record: Record<T> = decode(field, format)?;
     Some(format!("{:?}", record.x).replace("inf", "Infinity"))
 }

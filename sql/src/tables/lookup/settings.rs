@@ -42,6 +42,18 @@ pub fn settings_of(declared: &mut Declaration<'_>) -> PlanResult<LookupSettings>
         ));
         LookupSettings::new()
     });
+
+    let is_set = |name: &&str| declared.options.get(name).is_some();
+    for (needed, details) in
+        [(CACHE, &[MAX_ROWS, AFTER_WRITE, AFTER_ACCESS][..]), (OLD_MAX_ROWS, &[OLD_TTL])]
+    {
+        if let Some(unused) = details.iter().copied().find(is_set).filter(|_| !is_set(&needed)) {
+            declared.warnings.push(format!(
+                "'{unused}' of '{}' has no effect without '{needed}'",
+                declared.table.name
+            ));
+        }
+    }
     Ok(declared.outage_timeout()?.into_iter().fold(settings, LookupSettings::outage_timeout))
 }
 

@@ -174,6 +174,10 @@ impl Broker for Rc<Process> {
         self.request(|kafka| Ok(kafka.markers.clone()))
     }
 
+    fn servers(&self) -> &str {
+        "the simulation"
+    }
+
     fn pause(&self, tries: u32) -> bool {
         tries < 50
     }
