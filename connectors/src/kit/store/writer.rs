@@ -62,7 +62,7 @@ pub(super) fn open<T: 'static, S: Store<T>>(
     let writer = limit.into_iter().fold(writer, BufferedWriter::limited_by);
 
     // Without held rows, a barrier only flushes. Such a sink may still resume from a checkpoint that has some.
-    Ok(writer.with_two_phase(|_, _| {}))
+    Ok(if context.checkpointed() { writer.with_two_phase(|_, _| {}) } else { writer })
 }
 
 /// Writes the rows of a restored checkpoint, before any subtask writes a newer one.
