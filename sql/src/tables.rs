@@ -14,6 +14,7 @@ pub mod lookup;
 mod messages;
 mod postgres;
 mod print;
+mod redis;
 mod sink;
 pub mod source;
 pub mod watermarks;
@@ -44,6 +45,7 @@ pub const CONNECTORS: &[Listed] = &[
     postgres::JDBC,
     postgres::POSTGRES_CDC,
     iceberg::ICEBERG,
+    redis::REDIS,
     print::PRINT,
     print::BLACKHOLE,
 ];

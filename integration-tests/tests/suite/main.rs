@@ -1,5 +1,6 @@
 //! All connectors in the suite of `tidegate::testing::connectors`: one fixture each, with the cases that its promises include.
 
+mod broken;
 mod files;
 mod folder_store;
 mod http;
@@ -7,6 +8,7 @@ mod kafka;
 mod kit;
 mod lakes;
 mod postgres;
+mod redis;
 
 use std::fmt::Debug;
 use tidegate::prelude::*;
