@@ -213,6 +213,14 @@ mod tests {
 
     #[test]
     fn every_kind_has_its_format() {
+        crate::metrics::describe(&[
+            ("kafka.records.consumed", "Records read from Kafka."),
+            (
+                "kafka.records.per.second",
+                "Records read from Kafka per second, over the last minute.",
+            ),
+        ]);
+
         let registry = MetricRegistry::new();
         let kafka = registry.root().add_label("job", "a\"b\\c\nd").add_group("kafka");
         kafka.counter("records.consumed").add(3);

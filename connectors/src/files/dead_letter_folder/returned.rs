@@ -369,8 +369,8 @@ mod tests {
         operator.turn(Timestamp(0));
         let held = operator.watermark(Timestamp::MAX, &mut Collected::default());
         assert!(matches!(held, Ok(Progress::Suspended)));
-        for event in ["the letter", "the end"] {
-            woken.recv_timeout(Duration::from_secs(20)).expect(event);
+        while operator.reader.as_ref().is_some_and(|it| it.events.queued() < 2) {
+            woken.recv_timeout(Duration::from_secs(20)).expect("the letter and the end");
         }
         operator
     }
