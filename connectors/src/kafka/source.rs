@@ -38,7 +38,7 @@ pub use settings::{ConsumerPreset, EventTime, StartingOffsets};
 
 use crate::kafka::config::Config;
 use crate::kafka::outage::Outage;
-use crate::kit::advice::{BOUNDED, UNBOUNDED};
+use crate::kit::advice::BOUNDED;
 use crate::kit::dead_letters::OnError;
 use enumerate::{Enumerator, Search};
 use group_offsets::GroupAccess;
@@ -336,12 +336,13 @@ impl<D: Deserializer> Source for KafkaSource<D> {
 
     fn state_parameters(&self) -> StateParameters {
         // A bounded source forgets the partitions that it has finished, and looks for no others.
+        // Checkpoints store the names of the modes, so SQL can't have its own words for them.
         let kafka = StateParameters::of_kind("Kafka");
         if !self.search.bounded {
-            return kafka.fixed("mode", UNBOUNDED);
+            return kafka.fixed("mode", ".bounded(false)");
         }
 
-        let bounded = kafka.changeable("mode", BOUNDED, |_| true);
+        let bounded = kafka.changeable("mode", ".bounded(true)", |_| true);
         match self.search.topics.clone() {
             Topics::Pattern(pattern) => bounded.fixed("input", pattern),
             Topics::List(topics) => bounded.changeable("input", topics.join(", "), move |saved| {

@@ -90,7 +90,6 @@ declare_advice! {
     NAMED_GROUP = "StartingOffsets::Group needs the group whose offsets are meant: add .group_id(\"..\")";
     GROUP_ID = ".group_id(..)";
     BOUNDED = ".bounded(true)";
-    UNBOUNDED = ".bounded(false)";
     EXACTLY_ONCE = ".exactly_once(..)";
     ID_PREFIX = ".exactly_once(\"my-job\")";
     AT_LEAST_ONCE = ".at_least_once()";

@@ -41,7 +41,6 @@ const IN_SQL: &[(Advice, &str)] = &[
     (NAMED_GROUP, "'scan.startup.mode' = 'group-offsets' needs 'properties.group.id'"),
     (GROUP_ID, "'properties.group.id'"),
     (BOUNDED, "'scan.bounded.mode' = 'latest-offset'"),
-    (UNBOUNDED, "'scan.bounded.mode' = 'unbounded'"),
     (EXACTLY_ONCE, "'sink.delivery-guarantee' = 'exactly-once' and 'sink.transactional-id-prefix'"),
     (ID_PREFIX, "'sink.transactional-id-prefix' = 'my-job'"),
     (AT_LEAST_ONCE, "'sink.delivery-guarantee' = 'at-least-once'"),
