@@ -4,6 +4,7 @@ use super::client::subtask_ended;
 use super::late_type::LateType;
 use crossbeam_channel::{Receiver, Select, Sender, TryRecvError, bounded, never};
 use std::convert::Infallible;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::thread::{self, JoinHandle};
@@ -28,6 +29,10 @@ pub struct ReaderThread<T> {
     thread: Option<JoinHandle<()>>,
     is_joined: bool,
 }
+
+// Public readers promise these traits. Only the `JoinHandle` lacks them, and only `drop` uses that.
+impl<T> UnwindSafe for ReaderThread<T> {}
+impl<T> RefUnwindSafe for ReaderThread<T> {}
 
 impl<T: Send + 'static> ReaderThread<T> {
     /// Starts `read` with the caller's [`LateType`]. Its error or panic follows its last item.
