@@ -14,6 +14,7 @@ use rdkafka::message::OwnedMessage;
 use rdkafka::{ClientContext, TopicPartitionList};
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Instant;
 use tidegate_engine::error::Result;
 use tidegate_engine::stage::Collector;
 
@@ -33,6 +34,8 @@ pub(super) struct Partition {
     pub is_absent: bool,
     /// The end of the partition, if no record was read since it was reached.
     pub reached_end: Option<i64>,
+    /// The time to ask for its first offset again, after the brokers have named none.
+    pub retry_at: Option<Instant>,
     pub reading: Arc<Reading>,
     pub consumer: Arc<Consumer>,
 }
@@ -118,6 +121,7 @@ impl Partition {
         self.queue = None;
         self.strays.clear();
         self.is_stalled = false;
+        self.retry_at = None;
         self.reached_end = None;
 
         let mut list = TopicPartitionList::new();

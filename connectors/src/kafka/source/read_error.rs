@@ -5,6 +5,12 @@ use super::split::{BEGINNING, Split};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use tidegate_engine::error::{Error, Result};
 
+/// Returns `true` if librdkafka has given up a partition that has no position yet, and so can't have lost one. That happens
+/// while its topic is being deleted, or if its oldest records expire just then.
+pub(super) fn lacks_first_offset(error: &KafkaError, split: &Split) -> bool {
+    split.next == BEGINNING && error.rdkafka_error_code() == Some(RDKafkaErrorCode::AutoOffsetReset)
+}
+
 /// Returns the error if it fails the job. Most errors are temporary, and are logged. `split` is the partition that was
 /// read, if it is known. The discovery reports deleted topics.
 #[cold]

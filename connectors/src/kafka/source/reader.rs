@@ -23,7 +23,7 @@ use rdkafka::message::{BorrowedMessage, Message};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tidegate_engine::alignment::LOOK_INTERVAL;
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::checkpoint::CheckpointId;
@@ -34,6 +34,8 @@ use tidegate_engine::stage::{Collector, Poll};
 
 /// Longest wait without records. librdkafka wakes the reader for records, but not for every error.
 const MAX_IDLE_WAIT: Duration = Duration::from_millis(100);
+/// Lets the errors arrive that follow a failed search for an offset and tell its cause, such as missing rights.
+const FIRST_OFFSET_DELAY: Duration = Duration::from_secs(1);
 /// The most records of one partition in a row, if others have some too.
 const MAX_CONSECUTIVE_RECORDS: usize = 256;
 
@@ -152,6 +154,7 @@ impl<D: Deserializer> KafkaReader<D> {
                 is_stalled: false,
                 is_absent: false,
                 reached_end: None,
+                retry_at: None,
                 reading: self.lag.of(&split),
                 consumer: consumer.clone(),
                 split,
@@ -267,6 +270,10 @@ impl<D: Deserializer> KafkaReader<D> {
         most: usize,
         out: &mut C,
     ) -> Result<(usize, usize)> {
+        if self.partitions[index].retry_at.take_if(|at| *at <= Instant::now()).is_some() {
+            self.assign_again(index)?;
+        }
+
         let (mut taken, mut emitted) = (0, 0);
         let partition = &mut self.partitions[index];
         if partition.queue.is_some() {
@@ -285,6 +292,10 @@ impl<D: Deserializer> KafkaReader<D> {
             ReadState::AtEnd if !self.bounded => reading.at_end(),
             // The last offsets can be transaction markers, which are never delivered, so `next` may stay below the end.
             ReadState::AtEnd | ReadState::Over => self.finish(index)?,
+            ReadState::Failed(error) if read_error::lacks_first_offset(&error, split) => {
+                tracing::warn!("could not find the first offset of {}; trying again", split.name());
+                self.partitions[index].retry_at = Some(Instant::now() + FIRST_OFFSET_DELAY);
+            }
             ReadState::Failed(error) => self.handle_error(Some(index), &error)?,
         }
         Ok((taken, emitted))

@@ -3,6 +3,7 @@
 use super::{numbered, trouble::follow};
 use integration_tests::kafka::Topic;
 use rdkafka::mocking::MockCluster;
+use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 use tidegate::connectors::kafka::KafkaSource;
 use tidegate::prelude::*;
 
@@ -35,6 +36,20 @@ fn records_are_read_from_a_cluster_in_this_process() {
         seen.len() >= 2100
     });
     assert_eq!(seen.unwrap().len(), 2100);
+}
+
+#[test]
+fn a_first_offset_that_is_not_found_at_once_is_asked_for_again() {
+    let cluster = MockCluster::new(1).expect("librdkafka has one");
+    cluster.create_topic("mocked", 1, 1).expect("the name is free");
+    numbered(&Topic::existing(&cluster.bootstrap_servers(), "mocked"), 1, 0..3);
+    let expired = RDKafkaRespErr::RD_KAFKA_RESP_ERR_OFFSET_OUT_OF_RANGE;
+    cluster.request_errors(RDKafkaApiKey::Fetch, &[expired]);
+
+    let source =
+        KafkaSource::string().bootstrap_servers(cluster.bootstrap_servers()).topic("mocked");
+    let seen = follow(source.build().unwrap(), |seen| seen.len() == 3);
+    assert_eq!(seen.unwrap(), ["0", "1", "2"]);
 }
 
 #[test]

@@ -40,6 +40,18 @@ impl<D: Deserializer> KafkaReader<D> {
             .ok_or_else(|| Error::external(format_args!("{} can't be read", split.name())))
     }
 
+    /// Restarts a partition that librdkafka has stopped fetching.
+    #[cold]
+    pub(super) fn assign_again(&mut self, index: usize) -> Result {
+        self.partitions[index].unassign()?;
+
+        let consumer = self.partitions[index].consumer.clone();
+        let mut assignment = TopicPartitionList::new();
+        let queue = self.queue_of(&consumer, &self.partitions[index].split, &mut assignment)?;
+        self.partitions[index].queue = Some(queue);
+        consumer.incremental_assign(&assignment).map_err(refused)
+    }
+
     /// Moves all partitions to a client whose fetches fit this growth. It fetches again what was not read yet.
     #[cold]
     pub(super) fn resize_fetches(&mut self, growth: u64) -> Result {
