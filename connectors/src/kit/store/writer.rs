@@ -209,11 +209,12 @@ impl Answers {
             )));
         }
 
+        let mut written = 0;
         let mut unwritten = Vec::new();
         let mut last_reason = None;
         for (row, outcome) in batch.rows.iter().zip(outcomes) {
             match outcome {
-                Outcome::Written => self.written.add(1),
+                Outcome::Written => written += 1,
                 Outcome::Rejected(reason) => self.reject(row, &reason)?,
                 Outcome::Again(reason) => {
                     unwritten.push(row.clone());
@@ -221,6 +222,8 @@ impl Answers {
                 }
             }
         }
+
+        self.written.add(written);
         batch.rows = unwritten.into();
         Ok(last_reason)
     }
