@@ -74,6 +74,10 @@ class Redis(unittest.TestCase):
 
         self.assertEqual(self.ask("EXISTS 1\nGET 2").split(), ["0", '{"k":2,"v":1}'])
 
+        other = self.table(PAIR, ", 'format' = 'hash', 'key-prefix' = 'new:'")
+        run(other + "INSERT INTO r VALUES (9, 9)", *restore)
+        self.assertEqual(self.ask("HGET new:2 v"), "1")
+
     def test_values_of_others_are_found_or_put_aside(self) -> None:
         self.ask("HSET 1 v 1\nHSET 2 v 007 more x\nHSET 3 v many")
         query = f"{numbers([1, 2, 3, 4])} SELECT k, v FROM e {JOIN} k = n"
