@@ -3,6 +3,7 @@
 
 use super::Cloud;
 use super::profile::Profile;
+use super::tolerance::Connector;
 use super::variables::Variables;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredentialProvider};
 use object_store::{ClientOptions, ObjectStore, RetryConfig};
@@ -69,8 +70,10 @@ impl Cloud for Amazon {
         &self,
         options: ClientOptions,
         retry: RetryConfig,
+        connector: Connector,
     ) -> object_store::Result<Arc<dyn ObjectStore>> {
-        Ok(Arc::new(self.builder.clone().with_client_options(options).with_retry(retry).build()?))
+        let builder = self.builder.clone().with_client_options(options).with_retry(retry);
+        Ok(Arc::new(builder.with_http_connector(connector).build()?))
     }
 }
 

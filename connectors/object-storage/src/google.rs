@@ -1,6 +1,7 @@
 //! Google Cloud Storage.
 
 use super::Cloud;
+use super::tolerance::Connector;
 use super::variables::Variables;
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::{ClientOptions, ObjectStore, RetryConfig};
@@ -41,7 +42,9 @@ impl Cloud for Google {
         &self,
         options: ClientOptions,
         retry: RetryConfig,
+        connector: Connector,
     ) -> object_store::Result<Arc<dyn ObjectStore>> {
-        Ok(Arc::new(self.0.clone().with_client_options(options).with_retry(retry).build()?))
+        let builder = self.0.clone().with_client_options(options).with_retry(retry);
+        Ok(Arc::new(builder.with_http_connector(connector).build()?))
     }
 }

@@ -6,11 +6,13 @@ mod errors;
 mod google;
 mod profile;
 mod runtime;
+mod tolerance;
 mod variables;
 
 pub use amazon::amazon_credentials;
 pub use errors::{Hints, OpenError, status};
 pub use runtime::{block_on, start_runtime};
+pub use tolerance::listed_key;
 
 use object_store::client::DnsResolver;
 use object_store::{BackoffConfig, ClientConfigKey, ClientOptions, ObjectStore, RetryConfig};
@@ -18,6 +20,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tolerance::Connector;
 use variables::Variables;
 
 /// Timeout for the next bytes of a response, and for a small request. `AWS_READ_TIMEOUT` replaces it.
@@ -58,6 +61,7 @@ trait Cloud: Sized {
         &self,
         options: ClientOptions,
         retry: RetryConfig,
+        connector: Connector,
     ) -> object_store::Result<Arc<dyn ObjectStore>>;
 }
 
@@ -88,6 +92,29 @@ pub fn open(
     variables: &[(String, String)],
     resolver: Arc<dyn DnsResolver>,
 ) -> Result<Clients, OpenError> {
+    open_with(location, variables, resolver, Connector::Plain)
+}
+
+/// Opens a bucket into which other programs write, too. The keys in its listings need [`listed_key`].
+pub fn open_tolerantly(
+    location: &str,
+    variables: &[(String, String)],
+    resolver: Arc<dyn DnsResolver>,
+) -> Result<Clients, OpenError> {
+    open_with(
+        location,
+        variables,
+        resolver,
+        Connector::Tolerant { is_google: location.starts_with("gs:") },
+    )
+}
+
+fn open_with(
+    location: &str,
+    variables: &[(String, String)],
+    resolver: Arc<dyn DnsResolver>,
+    connector: Connector,
+) -> Result<Clients, OpenError> {
     let (scheme, path) = location.split_once("://").unwrap_or_default();
     let (bucket, _) = path.split_once('/').unwrap_or((path, ""));
     // Some stores that speak S3's protocol put a tenant before the name.
@@ -101,9 +128,9 @@ pub fn open(
     let url = format!("{scheme}://{bucket}");
     let variables = Variables::new(variables);
     match scheme {
-        "gs" => open_in::<google::Google>(url, &variables, resolver),
-        "abfss" => open_in::<azure::Azure>(url, &variables, resolver),
-        _ => open_in::<amazon::Amazon>(url, &variables, resolver),
+        "gs" => open_in::<google::Google>(url, &variables, resolver, connector),
+        "abfss" => open_in::<azure::Azure>(url, &variables, resolver, connector),
+        _ => open_in::<amazon::Amazon>(url, &variables, resolver, connector),
     }
 }
 
@@ -111,12 +138,14 @@ fn open_in<C: Cloud>(
     url: String,
     variables: &Variables,
     resolver: Arc<dyn DnsResolver>,
+    connector: Connector,
 ) -> Result<Clients, OpenError> {
     let failed = |reason| OpenError::Settings { url: url.clone(), reason, advice: C::ADVICE };
     let cloud = C::configure(&url, variables).map_err(failed)?;
-    let requests =
-        client(&cloud, resolver.clone(), variables, Purpose::Requests).map_err(failed)?;
-    let uploads = client(&cloud, resolver, variables, Purpose::Uploads).map_err(failed)?;
+    let requests = client(&cloud, resolver.clone(), variables, connector, Purpose::Requests)
+        .map_err(failed)?;
+    let uploads =
+        client(&cloud, resolver, variables, connector, Purpose::Uploads).map_err(failed)?;
 
     let hints = Hints { credentials: cloud.credentials(), advice: C::ADVICE };
     Ok(Clients { requests, uploads, url, hints })
@@ -140,6 +169,7 @@ fn client<C: Cloud>(
     cloud: &C,
     resolver: Arc<dyn DnsResolver>,
     variables: &Variables,
+    connector: Connector,
     purpose: Purpose,
 ) -> Result<Arc<dyn ObjectStore>, String> {
     let endpoint = cloud.endpoint().unwrap_or_default();
@@ -171,5 +201,5 @@ fn client<C: Cloud>(
     }
 
     let retry = RetryConfig { backoff: BackoffConfig::default(), max_retries: 10, retry_timeout };
-    cloud.client(options, retry).map_err(|error| error.to_string())
+    cloud.client(options, retry, connector).map_err(|error| error.to_string())
 }
