@@ -74,8 +74,7 @@ pub struct Table {
     pub watermark_delay: Option<i64>,
     pub idle_timeout: Option<Duration>,
     metadata: Vec<MetadataColumn>,
-    /// The columns of times whose precision the script names, with that.
-    time_digits: types::TimeDigits,
+    declared_times: Vec<types::DeclaredTime>,
     connector: Box<dyn TableConnector>,
     /// Warnings about inferred types, each with the column that it concerns, or none for the whole file.
     doubts: Vec<(Option<usize>, String)>,
@@ -114,7 +113,7 @@ impl Table {
             name: name.to_owned(),
             columns,
             key: Vec::new(),
-            time_digits: Vec::new(),
+            declared_times: Vec::new(),
             watermark_delay: None,
             idle_timeout: None,
             metadata: Vec::new(),
@@ -174,13 +173,13 @@ impl Table {
     fn with_columns(definition: &TableDefinition) -> PlanResult<Self> {
         let mut columns = Vec::new();
         let mut metadata = Vec::new();
-        let mut time_digits = Vec::new();
+        let mut declared_times = Vec::new();
 
         for (name, source) in &definition.columns {
             match source {
                 ColumnSource::Computed(_) => {}
-                ColumnSource::Stored { data_type, is_nullable, digits } => {
-                    time_digits.extend_from_slice(digits);
+                ColumnSource::Stored { data_type, is_nullable, times } => {
+                    declared_times.extend_from_slice(times);
                     columns.push(
                         types::column(name, data_type.clone())
                             .with_nullable(*is_nullable && !definition.key.contains(name)),
@@ -202,7 +201,7 @@ impl Table {
 
         let mut table = Table {
             metadata,
-            time_digits,
+            declared_times,
             ..Table::of(&definition.name, columns.into(), BlackHole)
         };
         table.key =

@@ -6,10 +6,12 @@ mod thread;
 pub use reader::BlockReader;
 
 use super::source::Paths;
+use super::source::inputs::Inputs;
 use super::source::objects::Version;
-use super::source::plan::{self, Inputs};
+use super::source::plan;
 use super::source::source_file::SourceFile;
 use crate::format::blocks::BlockFormat;
+use crate::kit::advice::SKIP_FILE;
 use crate::kit::dead_letters::OnError;
 use serde::{Deserialize, Serialize};
 use std::ffi::OsStr;
@@ -55,7 +57,7 @@ impl Split {
     #[cold]
     fn damaged(&self, block: u64, reason: impl std::fmt::Display) -> Error {
         Error::user(format_args!(
-            "could not read {} at byte {block}: {reason}; check its format, or replace it",
+            "could not read {} at byte {block}: {reason}; check its format, or {SKIP_FILE}",
             self.path().display()
         ))
     }
@@ -100,6 +102,26 @@ impl<F> BlockFileSource<F> {
         self
     }
 
+    /// See [`FileSource::skip_files`](super::FileSource::skip_files).
+    pub fn skip_files(mut self, paths: impl Into<Paths>) -> Self {
+        self.inputs.skipped.add(paths.into().0);
+        self
+    }
+
+    /// See [`FileSource::trust_files`](super::FileSource::trust_files).
+    pub fn trust_files(mut self, paths: impl Into<Paths>) -> Self {
+        self.inputs.trusted.add(paths.into().0);
+        self
+    }
+
+    /// Returns a split of a checkpoint as this run reads it, unless it is skipped.
+    fn resumed(&self, mut split: Split) -> Option<Split> {
+        if self.inputs.trusted.entry_for(split.path()).is_some() {
+            split.path = split.path().as_os_str().as_bytes().to_vec();
+        }
+        (!self.inputs.skips(split.path())).then_some(split)
+    }
+
     fn list(&self) -> Result<Vec<Split>> {
         let mut splits = Vec::new();
         for file in self.inputs.files(false)? {
@@ -138,7 +160,11 @@ impl<F: BlockFormat> Source for BlockFileSource<F> {
     fn open(&self, context: &mut OpenContext<'_>) -> Result<BlockReader<F>> {
         let splits = match context.restored_splits()? {
             Some(restored) => {
-                restored.iter().map(|split| codec::decode(split)).collect::<Result<_>>()?
+                let splits = restored
+                    .iter()
+                    .map(|split| codec::decode(split))
+                    .collect::<Result<Vec<_>>>()?;
+                splits.into_iter().filter_map(|split| self.resumed(split)).collect()
             }
             None => {
                 let all = context.begun().map_or_else(|| self.list(), codec::decode)?;

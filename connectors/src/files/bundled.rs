@@ -5,6 +5,8 @@ mod partitioner;
 mod parts;
 mod text;
 
+#[cfg(feature = "parquet")]
+pub(crate) use partitioner::NULL_PARTITION;
 pub use partitioner::Partitioner;
 pub(crate) use parts::PartFormat;
 pub use text::{TextOut, TextRows};
@@ -40,7 +42,8 @@ pub struct PartitionedFileSink<F, P = ()> {
 impl<F, P> PartitionedFileSink<F, P> {
     /// Puts each record into the folder that `folder` names, such as `date=2026-03-01`. Each call adds a level of folders.
     ///
-    /// Slashes and other special characters are escaped as in Hive, so no name leads out of the sink's folder.
+    /// Slashes and other special characters are escaped as in Hive, so no name leads out of the sink's folder. An empty value
+    /// after the `=` stands for null.
     pub fn partition_by<T, N: Fn(&T) -> String>(self, folder: N) -> PartitionedFileSink<F, (P, N)> {
         PartitionedFileSink {
             format: self.format,

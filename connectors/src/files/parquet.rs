@@ -1,6 +1,9 @@
 //! Parquet files, in local folders and in buckets.
 
 mod chunks;
+mod folders;
+mod footer;
+mod opening;
 mod projection;
 mod reader;
 pub(crate) mod rows;

@@ -2,7 +2,8 @@
 
 use super::identity::Identity;
 use super::source::fetch::FileMark;
-use super::source::listing::{Backlog, Listing, name_hash};
+use super::source::inputs::Inputs;
+use super::source::listing::{Backlog, Listing, Names};
 use super::source::plan::Split;
 use super::source::text::form::Form;
 use super::source::text::line_end::LineEnd;
@@ -29,6 +30,8 @@ const CONVERSION_VERSION: u8 = 4;
 const WITH_CONTENT: u8 = 5;
 /// Not a split: the hashes of the names that a [`Listing`] has found, in 8 bytes each.
 const NAMES: u8 = 6;
+/// Not a split: the spellings of the folders in those names.
+const ROOTS: u8 = 7;
 
 /// The position after the last emitted record of a split.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -117,25 +120,38 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Split> {
     Ok(Split { path, range, at, done, identity, line_end, version: None })
 }
 
-pub(crate) fn encode_names(names: &[u64]) -> Vec<u8> {
-    std::iter::once(NAMES).chain(names.iter().flat_map(|name| name.to_le_bytes())).collect()
+pub(crate) fn encode_names(names: &Names) -> [Result<Vec<u8>>; 2] {
+    let hashes = names.hashes.iter().flat_map(|name| name.to_le_bytes());
+    [Ok(std::iter::once(NAMES).chain(hashes).collect()), codec::encode(&(ROOTS, &names.roots))]
 }
 
-/// Returns the hashes of names; `None` for a split.
-pub(crate) fn decode_names(bytes: &[u8]) -> Option<impl Iterator<Item = u64>> {
-    let (names, _) = bytes.strip_prefix(&[NAMES])?.as_chunks();
-    Some(names.iter().copied().map(u64::from_le_bytes))
+/// Returns the names that the listings of all subtasks have found, and the unfinished splits.
+pub(crate) fn decode_listed(saved: &[Vec<u8>]) -> Result<(Names, Vec<Split>)> {
+    let mut names = Names::default();
+    let mut splits = Vec::new();
+    for bytes in saved {
+        match bytes.split_first() {
+            Some((&NAMES, hashes)) => {
+                names.hashes.extend(hashes.as_chunks().0.iter().copied().map(u64::from_le_bytes))
+            }
+            Some((&ROOTS, _)) => names.roots.append(&mut codec::decode::<(u8, _)>(bytes)?.1),
+            _ => splits.push(decode(bytes)?),
+        }
+    }
+    Ok((names, splits))
 }
 
 /// Returns the splits of one subtask: those in the checkpoint, or its share of the encoded plan without one.
 pub(crate) fn share_of(
+    inputs: &Inputs,
     context: &OpenContext<'_>,
     plan: impl FnOnce() -> Result<Vec<Vec<u8>>>,
 ) -> Result<Vec<Split>> {
     if let Some(restored) = context.restored_splits()? {
         let splits = restored.iter().map(|split| decode(split)).collect::<Result<Vec<Split>>>()?;
         // A checkpoint of a source that followed its files also lists finished ones.
-        return Ok(splits.into_iter().filter(|split| !split.done).collect());
+        let unfinished = splits.into_iter().filter(|split| !split.done);
+        return Ok(unfinished.filter_map(|split| inputs.resumed(split)).collect());
     }
 
     // All subtasks share one list, in whichever process they are: a new file would shift the shares.
@@ -151,8 +167,8 @@ pub(crate) fn share_of(
 #[derive(Default)]
 pub(crate) struct ReadPositions {
     entries: BTreeMap<usize, Entry>,
-    /// The hashes of all names, if a listing finds the files.
-    names: Option<Vec<u64>>,
+    /// `None` unless a listing finds the files.
+    names: Option<Names>,
     pub(crate) backlog: Backlog,
 }
 
@@ -179,7 +195,7 @@ impl ReadPositions {
     /// Adds a split that was found later.
     pub(crate) fn add(&mut self, number: usize, split: Split) {
         if let Some(names) = &mut self.names {
-            names.push(name_hash(&split.path));
+            names.add(&split.path);
         }
         self.backlog.add(&split);
         self.entries.insert(number, Entry { split, newest: None });
@@ -258,7 +274,7 @@ impl ReadPositions {
                 }
                 encode(&entry.split)
             })
-            .chain(self.names.as_deref().map(encode_names).map(Ok))
+            .chain(self.names.iter().flat_map(encode_names))
             .collect()
     }
 }

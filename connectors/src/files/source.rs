@@ -6,8 +6,10 @@ pub(crate) mod fetch;
 mod follow;
 mod good_rows;
 pub(crate) mod input;
+pub(crate) mod inputs;
 mod line_numbers;
 pub(crate) mod listing;
+pub(crate) mod names;
 pub(crate) mod objects;
 mod open_file;
 mod opening;
@@ -17,12 +19,14 @@ mod range;
 pub(crate) mod read_options;
 pub(crate) mod reader;
 pub(crate) mod source_file;
+mod spellings;
 pub(crate) mod text;
 
 use crate::format::text::{Csv, Format, JsonLines, Lines};
 use crate::kit::dead_letters::{OnError, SkippedInputs};
 use crate::mapping;
-use plan::{Inputs, Split};
+use inputs::Inputs;
+use plan::Split;
 use serde::de::DeserializeOwned;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -50,7 +54,7 @@ impl<P: Into<PathBuf>> FromIterator<P> for Paths {
 /// first bytes tell.
 ///
 /// A path is a file, a folder or a pattern such as `logs/*.log` or `2024-0[1-6]/**/*.{csv,gz}`. The files of a folder are read in the order of their paths, with those in nested
-/// folders. Names that begin with `.` or `_` are skipped: they mark temporary files and metadata. A file is read once,
+/// folders. Names that begin with `.` or `_` mark temporary files and metadata, and are skipped, except for partitions such as `_day=1`. A file is read once,
 /// even if links name it too or if it is given twice.
 ///
 /// With the feature `s3`, paths may be in a bucket, such as `s3://lake/events/`. Each object is read once, by its name.
@@ -229,6 +233,32 @@ impl<F: Format> FileSource<F> {
     /// ```
     pub fn recursive(mut self, recursive: bool) -> Self {
         self.inputs.recursive = recursive;
+        self
+    }
+
+    /// Leaves out files, folders, or the matches of patterns with `*` or `?`. A job that resumes also drops their unread records,
+    /// so this gets it past a file that is gone, damaged or archived.
+    ///
+    /// ```
+    /// use tidegate::prelude::*;
+    ///
+    /// let lines = FileSource::lines("s3://logs/").skip_files("s3://logs/2019-*");
+    /// ```
+    pub fn skip_files(mut self, paths: impl Into<Paths>) -> Self {
+        self.inputs.skipped.add(paths.into().0);
+        self
+    }
+
+    /// Promises that these objects have the same bytes as before the checkpoint, although they were uploaded again and have
+    /// another ETag. The job continues them, unless their size differs.
+    ///
+    /// ```
+    /// use tidegate::prelude::*;
+    ///
+    /// let lines = FileSource::lines("s3://logs/").trust_files("s3://logs/restored.log");
+    /// ```
+    pub fn trust_files(mut self, paths: impl Into<Paths>) -> Self {
+        self.inputs.trusted.add(paths.into().0);
         self
     }
 

@@ -17,6 +17,12 @@ use std::marker::PhantomData;
 /// Each table has a schema, and another one after each change.
 const MAX_SCHEMAS: usize = 16;
 
+/// The types that a schema may have.
+const TYPES: [&str; 12] = [
+    "boolean", "int8", "int16", "int32", "int64", "float", "double", "bytes", "string", "array",
+    "map", "struct",
+];
+
 /// Reads JSON, with or without the schema that Kafka Connect puts into each message. A schema gives decimals, times and bytes
 /// their meaning.
 pub struct ConnectJson<T> {
@@ -45,20 +51,21 @@ struct WithSchema<'a> {
     payload: &'a RawValue,
 }
 
-impl<T: DeserializeOwned> ConnectJson<T> {
-    fn read(&mut self, message: &WithSchema<'_>) -> Result<T> {
-        let schema = message.schema.get();
+impl<T> ConnectJson<T> {
+    /// Returns the meaning of a schema; `None` if it is only data under that key.
+    fn meaning_of(&mut self, schema: &str) -> Option<&Meaning> {
         let known = self.schemas.iter().position(|(text, _)| text == schema);
         if known.is_none() {
-            let meaning = Meaning::of(&schema.parse().map_err(Misfit::damage)?);
-            self.schemas.push_front((schema.to_owned(), meaning));
+            let parsed = schema.parse().ok().filter(is_schema)?;
+            self.schemas.push_front((schema.to_owned(), Meaning::of(&parsed)));
             self.schemas.truncate(MAX_SCHEMAS);
         }
-
-        let mut tree = json::parse(message.payload.get().as_bytes())?;
-        self.schemas[known.unwrap_or(0)].1.apply(&mut tree);
-        tree.read(true)
+        Some(&self.schemas[known.unwrap_or(0)].1)
     }
+}
+
+fn is_schema(json: &Value) -> bool {
+    json.is_null() || json["type"].as_str().is_some_and(|name| TYPES.contains(&name))
 }
 
 impl<T: DeserializeOwned + 'static> Decoder for ConnectJson<T> {
@@ -68,8 +75,11 @@ impl<T: DeserializeOwned + 'static> Decoder for ConnectJson<T> {
     fn decode(&mut self, message: &Message<'_>) -> Decoded<T> {
         let record = match message.bytes() {
             [0, ..] => Err("it starts with a schema id, not with JSON; read it as Avro".to_owned()),
-            object @ [b'{', ..] if let Ok(parts) = serde_json::from_slice(object) => {
-                self.read(&parts).map_err(|misfit| misfit.describe("key"))
+            object @ [b'{', ..]
+                if let Ok(WithSchema { schema, payload }) = serde_json::from_slice(object)
+                    && let Some(meaning) = self.meaning_of(schema.get()) =>
+            {
+                meaning.read(payload).map_err(|misfit| misfit.describe("key"))
             }
             plain => json::read(plain),
         };
@@ -116,6 +126,12 @@ impl Meaning {
             }
             _ => TimeType::named(name).map_or(Meaning::Plain, Meaning::Time),
         }
+    }
+
+    fn read<T: DeserializeOwned>(&self, payload: &RawValue) -> Result<T> {
+        let mut tree = json::parse(payload.get().as_bytes())?;
+        self.apply(&mut tree);
+        tree.read(true)
     }
 
     fn apply(&self, tree: &mut Tree<'_>) {

@@ -5,9 +5,9 @@ use super::layout::Layout;
 use crate::files::parquet::rows::TableLayout;
 use crate::format::columns::blocks::BlockCache;
 use crate::format::columns::conform::{conform, find_column};
-use crate::format::columns::trees::is_tuple;
 use crate::kit::bundle::{Contents, Partitions};
 use crate::kit::upsert_keys::key_disagrees;
+use crate::mapping::names::are_positions;
 use arrow_array::cast::AsArray;
 use arrow_array::types::UInt64Type;
 use arrow_array::{
@@ -83,7 +83,10 @@ impl ChangeLayout {
     fn read_keys(&self, values: &ArrayRef) -> Result<Keys, String> {
         let find = |(position, column): (usize, &Arc<Field>)| {
             let found = match values.as_struct_opt() {
-                Some(tuple) if is_tuple(tuple) && tuple.num_columns() == self.key.len() => {
+                Some(tuple)
+                    if are_positions(tuple.column_names())
+                        && tuple.num_columns() == self.key.len() =>
+                {
                     tuple.column(position)
                 }
                 Some(parts) => parts.column(find_column(parts.fields(), column.name())?),

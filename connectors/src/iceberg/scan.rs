@@ -124,7 +124,7 @@ impl<'a> Scan<'a> {
         let url = self.file.file_path();
         let bytes = self
             .table
-            .access("read", url, |bucket| wait(bucket.fetch(url, Some(range.clone()), None))?)?;
+            .access("read", url, |bucket| wait(bucket.fetch(url, Some(range.clone())))?)?;
         if bytes.len() != length {
             return Err(self.refuse("it ends too early"));
         }

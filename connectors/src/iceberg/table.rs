@@ -169,7 +169,7 @@ impl Table {
     }
 
     pub fn read(&self, url: &str) -> Result<Bytes> {
-        self.access("read", url, |bucket| wait(bucket.fetch(url, None, None))?)
+        self.access("read", url, |bucket| wait(bucket.fetch(url, None))?)
     }
 
     pub fn write(&self, url: &str, bytes: Vec<u8>) -> Result {

@@ -60,6 +60,8 @@ declare_advice! {
     // Files and formats
     WRITE_BESIDE = "set .overwrite(true) to write beside it";
     REPLACE_OUTPUT = "set .overwrite(true) to replace it";
+    SKIP_FILE = "name it in .skip_files(..) to go on without it";
+    TRUST_FILE = "name it in .trust_files(..)";
     FOLLOW = ".follow()";
     ENCODING = ".encoding(..)";
     WESTERN_ENCODING = ".encoding(\"windows-1252\")";

@@ -15,7 +15,9 @@ use std::sync::{Arc, LazyLock};
 use tidegate_engine::error::{self, Error};
 use tidegate_engine::location::{bucket_scheme, without_login};
 use tidegate_engine::sync::Mutex;
-use tidegate_object_storage::{Clients, OpenError, block_on, environment, start_runtime, status};
+use tidegate_object_storage::{
+    Clients, OpenError, block_on, environment, listed_key, start_runtime, status,
+};
 use tokio::runtime::Runtime;
 
 /// The size of the parts of an upload. Smaller files take one request.
@@ -24,6 +26,23 @@ const CONCURRENT_PARTS: usize = 3;
 
 /// Such a file has the short timeout of requests, so that a bucket that hangs shows soon.
 const MAX_SMALL_BYTES: usize = 1 << 20;
+
+/// The words in an error that concerns a single object, and its explanation. No wait helps with those.
+const LASTING_CAUSES: [(&[&str], &str); 3] = [
+    (&["InvalidObjectState", "BlobArchived", "BlobBeingRehydrated"], "it is archived; restore it"),
+    (
+        &[
+            "using a form of Server Side Encryption",
+            "CustomerSpecifiedEncryption",
+            "CustomerEncryptionKey",
+            "KMS.Disabled",
+            "KMS.NotFound",
+            "KMS.KMSInvalidState",
+        ],
+        "it is encrypted with a key that the store can't use; store it with another one",
+    ),
+    (&["non-partial response"], "the store sends it only as a whole; remove its Content-Encoding"),
+];
 
 /// Returns the runtime that drives the connections to all buckets and catalogs.
 pub(crate) fn runtime() -> io::Result<&'static Runtime> {
@@ -65,6 +84,15 @@ fn key(url: &str) -> io::Result<Key> {
     Key::parse(split_key(url).1).map_err(|error| io::Error::new(ErrorKind::NotFound, error))
 }
 
+/// Returns `true` if requests can name a listed object. The client has rules for keys that the stores don't have.
+pub(crate) fn is_addressable(url: &str) -> bool {
+    key(url).is_ok_and(|key| key.as_ref() == split_key(url).1)
+}
+
+fn replaced() -> io::Error {
+    io::Error::new(ErrorKind::NotFound, "it was replaced")
+}
+
 /// A bucket. All methods take whole URLs, and clones share the connections.
 #[derive(Clone)]
 pub(crate) struct Bucket(Arc<Clients>);
@@ -87,7 +115,7 @@ impl Bucket {
         let opened = bucket_scheme(&scheme.to_ascii_lowercase())
             .ok_or(OpenError::NoBucket)
             .and_then(|scheme| {
-                tidegate_object_storage::open(
+                tidegate_object_storage::open_tolerantly(
                     &format!("{scheme}://{rest}"),
                     variables,
                     Arc::new(CachingResolver),
@@ -105,9 +133,7 @@ impl Bucket {
     /// Converts an error. Only those of the kind `HostUnreachable` may go away by themselves.
     fn convert(&self, error: &StoreError) -> io::Error {
         let kind = match (error, status(error)) {
-            (StoreError::Precondition { .. }, _) => {
-                return io::Error::new(ErrorKind::NotFound, "it was replaced");
-            }
+            (StoreError::Precondition { .. }, _) => return replaced(),
             (StoreError::NotFound { .. }, _) => {
                 return io::Error::new(ErrorKind::NotFound, "it doesn't exist");
             }
@@ -135,8 +161,20 @@ impl Bucket {
         }
     }
 
-    /// Calls `visit` for the objects below a folder, in the order of their URLs. Skips those up to `after`.
+    /// Calls `visit` for the [addressable](is_addressable) objects below a folder. Skips those up to `after`.
     pub fn list(
+        &self,
+        folder: &str,
+        after: Option<&str>,
+        mut visit: impl FnMut(String, ObjectMeta) -> ControlFlow<()> + Send,
+    ) -> io::Result<()> {
+        self.list_all(folder, after, |url, object| {
+            if is_addressable(&url) { visit(url, object) } else { ControlFlow::Continue(()) }
+        })
+    }
+
+    /// Also visits the other objects, such as the markers of folders.
+    pub fn list_all(
         &self,
         folder: &str,
         after: Option<&str>,
@@ -151,7 +189,7 @@ impl Bucket {
 
         self.ask(async {
             while let Some(object) = objects.try_next().await? {
-                if visit(format!("{bucket}/{}", object.location), object).is_break() {
+                if visit(format!("{bucket}/{}", listed_key(&object.location)), object).is_break() {
                     break;
                 }
             }
@@ -159,18 +197,42 @@ impl Bucket {
         })
     }
 
-    /// Returns an object or a range of it. With an ETag, fails if the object has another one.
-    pub async fn fetch(
+    /// Returns a range of an object. Fails if that has another size or ETag by now.
+    pub async fn fetch_range(
         &self,
         url: &str,
-        range: Option<Range<u64>>,
+        range: Range<u64>,
+        size: u64,
         etag: Option<String>,
     ) -> io::Result<Bytes> {
-        let key = key(url)?;
         let options =
-            GetOptions { range: range.map(Into::into), if_match: etag, ..GetOptions::default() };
-        let bytes = async { self.0.requests.get_opts(&key, options).await?.bytes().await };
-        bytes.await.map_err(|error| self.convert(&error))
+            GetOptions { range: Some(range.into()), if_match: etag, ..GetOptions::default() };
+        let (bytes, present_size) = self.get(url, options).await?;
+        if present_size == size { Ok(bytes) } else { Err(replaced()) }
+    }
+
+    /// Returns an object or a range of it.
+    pub async fn fetch(&self, url: &str, range: Option<Range<u64>>) -> io::Result<Bytes> {
+        let options = GetOptions { range: range.map(Into::into), ..GetOptions::default() };
+        Ok(self.get(url, options).await?.0)
+    }
+
+    /// Returns the requested bytes, and the size of the whole object.
+    async fn get(&self, url: &str, options: GetOptions) -> io::Result<(Bytes, u64)> {
+        let failed = |error| {
+            let reason = self.0.hints.reason(&error);
+            match LASTING_CAUSES
+                .iter()
+                .find(|(words, _)| words.iter().any(|word| reason.contains(word)))
+            {
+                Some((_, cause)) => io::Error::new(ErrorKind::PermissionDenied, *cause),
+                None => self.convert(&error),
+            }
+        };
+
+        let answer = self.0.requests.get_opts(&key(url)?, options).await.map_err(failed)?;
+        let size = answer.meta.size;
+        Ok((answer.bytes().await.map_err(failed)?, size))
     }
 
     pub fn put(&self, url: &str, bytes: Vec<u8>) -> io::Result<()> {

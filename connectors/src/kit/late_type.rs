@@ -12,6 +12,9 @@ pub const STRUCT_NAME: &str = "the columns of a table";
 /// The name under which it asks CSV for the text of a number that may have a fraction.
 pub const FRACTION_NAME: &str = "a number with a fraction";
 
+/// The name under which it asks for a time. One whose unit a schema tells arrives as text.
+pub const TIME_NAME: &str = "a time";
+
 /// The description of the columns, which only the type itself understands.
 #[derive(Clone, Copy)]
 pub struct LateType(pub &'static (dyn Any + Sync));

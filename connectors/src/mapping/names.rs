@@ -114,6 +114,12 @@ pub(crate) fn find_similar<S: AsRef<str>>(
     similar.next().is_none().then_some(position)
 }
 
+/// Returns `true` for the names `0`, `1`, .., which the fields of a tuple have in Parquet.
+pub(crate) fn are_positions<'a>(names: impl IntoIterator<Item = &'a str>) -> bool {
+    let mut names = names.into_iter().enumerate().peekable();
+    names.peek().is_some() && names.all(|(position, name)| name.parse() == Ok(position))
+}
+
 /// Returns `true` for names such as `userId` and `USER_ID`.
 pub(crate) fn has_same_letters(one: &str, other: &str) -> bool {
     fn letters(name: &str) -> impl Iterator<Item = char> {

@@ -12,11 +12,11 @@ use std::sync::Once;
 use tidegate_engine::time::Timestamp;
 
 /// The units, in nanoseconds.
-const NANO: i64 = 1;
-const MICRO: i64 = 1000;
-const MILLI: i64 = 1000 * MICRO;
-const SECOND: i64 = 1000 * MILLI;
-const DAY: i64 = 86_400 * SECOND;
+pub(crate) const NANO: i64 = 1;
+pub(crate) const MICRO: i64 = 1000;
+pub(crate) const MILLI: i64 = 1000 * MICRO;
+pub(crate) const SECOND: i64 = 1000 * MILLI;
+pub(crate) const DAY: i64 = 86_400 * SECOND;
 
 const EPOCH: DateTime = civil::datetime(1970, 1, 1, 0, 0, 0, 0);
 
@@ -27,6 +27,33 @@ const YEAR_10000: i64 = 253_402_300_800_000;
 #[inline(always)]
 pub(crate) fn is_timestamp<T: ?Sized>() -> bool {
     is_type::<T, Timestamp>() || is_type::<T, &Timestamp>() || is_type::<T, Box<Timestamp>>()
+}
+
+/// Returns `true` for the dates and times of jiff and chrono that have no zone.
+#[inline(always)]
+fn is_civil<T>() -> bool {
+    type_name::<T>().starts_with("jiff::civil::") || type_name::<T>().starts_with("chrono::naive::")
+}
+
+/// Returns `true` for the types that stand for a point in time.
+pub(crate) fn is_instant<T>() -> bool {
+    let others = ["jiff::timestamp::", "chrono::datetime::"];
+    is_timestamp::<T>() || others.iter().any(|module| type_name::<T>().starts_with(module))
+}
+
+/// Returns a text as `T` parses it. Debezium ends all its dates and times with `Z`, which types without a zone refuse.
+#[inline(always)]
+pub(crate) fn fitted_to<T>(text: &str) -> &str {
+    if is_civil::<T>() { text.strip_suffix('Z').unwrap_or(text) } else { text }
+}
+
+/// Returns PostgreSQL's word for a number with which Debezium stands in for an infinite time.
+pub fn infinity_of(number: i64) -> Option<&'static str> {
+    match number {
+        9_223_372_036_825_200_000 | i64::MAX => Some("infinity"),
+        -9_223_372_036_832_400_000 | i64::MIN => Some("-infinity"),
+        _ => None,
+    }
 }
 
 /// Warns if `T` is a [`Timestamp`], and a number without a unit is too large for milliseconds.
@@ -83,6 +110,8 @@ impl Form {
 pub(crate) struct TimeType {
     pub form: Form,
     unit: i64,
+    /// `true` if the largest and smallest numbers mean infinite times, as they do for Debezium.
+    has_infinity: bool,
 }
 
 impl TimeType {
@@ -110,7 +139,19 @@ impl TimeType {
             "io.debezium.time.NanoTimestamp" => (Form::LocalOrUtc, NANO),
             _ => return None,
         };
-        Some(TimeType { form, unit })
+        Some(TimeType { form, unit, has_infinity: form == Form::LocalOrUtc })
+    }
+
+    pub fn new(form: Form, unit: i64) -> Self {
+        TimeType { form, unit, has_infinity: false }
+    }
+
+    /// Returns a number as the text that the type `T` parses.
+    pub fn text_of<T>(self, number: i64) -> Result<ShortText> {
+        match infinity_of(number) {
+            Some(word) if self.has_infinity => Ok(ShortText::new(word)),
+            _ => self.time_of(number).text_for::<T>(),
+        }
     }
 
     pub fn counts_millis(self) -> bool {
@@ -147,7 +188,7 @@ pub(crate) struct Time {
 
 impl Time {
     pub fn of_millis(millis: i64) -> Self {
-        TimeType { form: Form::Instant, unit: MILLI }.time_of(millis)
+        TimeType::new(Form::Instant, MILLI).time_of(millis)
     }
 
     /// Creates an instant as Protobuf and MessagePack store it.
@@ -216,16 +257,12 @@ impl Time {
     /// Returns text as in RFC 3339, in the form that the type `T` parses.
     pub fn text_for<T>(self) -> Result<ShortText> {
         let time = self.civil()?;
-        let has_no_zone = ["jiff::civil::", "chrono::naive::"]
-            .iter()
-            .any(|module| type_name::<T>().starts_with(module));
-
         Ok(match self.form {
             Form::Date => ShortText::new(time.date()),
             Form::TimeOfDay if time.date() != EPOCH.date() => return Err(out_of_range()),
             Form::TimeOfDay => ShortText::new(time.time()),
             Form::Local => ShortText::new(time),
-            Form::LocalOrUtc if has_no_zone => ShortText::new(time),
+            Form::LocalOrUtc if is_civil::<T>() => ShortText::new(time),
             Form::Instant | Form::LocalOrUtc => ShortText::new(format_args!("{time}Z")),
         })
     }
@@ -239,7 +276,10 @@ pub(crate) fn millis_in(text: &str) -> Option<i64> {
 
 /// Returns the milliseconds of a time with an offset, for a [`Timestamp`].
 pub(crate) fn parse_millis(text: &str) -> Result<i64> {
-    Time::parse(Form::Instant, text)?.millis()
+    match text.strip_suffix('Z') {
+        Some(date) if date.len() == "2026-03-01".len() => Time::parse(Form::Date, date)?.millis(),
+        _ => Time::parse(Form::Instant, text)?.millis(),
+    }
 }
 
 #[cold]

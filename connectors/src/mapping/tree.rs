@@ -4,6 +4,8 @@ mod build;
 mod read;
 mod renames;
 
+use super::misfit::{Misfit, Result};
+use super::short_text::ShortText;
 use super::times::{Time, TimeType};
 use std::borrow::Cow;
 
@@ -21,6 +23,8 @@ pub(crate) enum Tree<'a> {
     Literal(Cow<'a, str>),
     Text(Cow<'a, str>),
     Bytes(Cow<'a, [u8]>),
+    /// Bytes that stand for a text. Only a type that asks for bytes gets them.
+    Spelled(Spelling, Cow<'a, [u8]>),
     List(Vec<Tree<'a>>),
     Map(Vec<(Tree<'a>, Tree<'a>)>),
     Time(Time),
@@ -46,6 +50,26 @@ pub(crate) enum Tree<'a> {
     Invalid(String),
 }
 
+/// The way in which bytes stand for a text.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Spelling {
+    Utf8,
+    Uuid,
+}
+
+impl Spelling {
+    fn text_of(self, bytes: &[u8]) -> Result<ShortText> {
+        if self == Spelling::Utf8 {
+            return str::from_utf8(bytes).map(ShortText::new).map_err(Misfit::value);
+        }
+
+        let number = u128::from_be_bytes(bytes.try_into().map_err(Misfit::value)?);
+        let digits = ShortText::new(format_args!("{number:032x}"));
+        let [a, b, c, d, e] = [0..8, 8..12, 12..16, 16..20, 20..32].map(|group| &digits[group]);
+        Ok(ShortText::new(format_args!("{a}-{b}-{c}-{d}-{e}")))
+    }
+}
+
 impl Tree<'_> {
     /// The memory of a node, with the spare room of its list.
     pub const BYTES: usize = 2 * size_of::<Self>();
@@ -61,6 +85,7 @@ impl Tree<'_> {
             Tree::Literal(text) => Tree::Literal(text.into_owned().into()),
             Tree::Text(text) => Tree::Text(text.into_owned().into()),
             Tree::Bytes(bytes) => Tree::Bytes(bytes.into_owned().into()),
+            Tree::Spelled(spelling, bytes) => Tree::Spelled(spelling, bytes.into_owned().into()),
             Tree::List(items) => Tree::List(items.into_iter().map(Tree::into_owned).collect()),
             Tree::Map(entries) => Tree::Map(
                 entries

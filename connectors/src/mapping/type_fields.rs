@@ -1,6 +1,6 @@
 //! Asks a type for its fields, without a value to read: their names with all aliases, and their types.
 
-use super::times::is_timestamp;
+use super::times::{is_instant, is_timestamp};
 use crate::kit::late_type;
 use serde::de::value::{Error, StrDeserializer};
 use serde::de::{
@@ -59,6 +59,11 @@ pub(crate) fn kind_at<T: DeserializeOwned>(path: &[&'static str]) -> FieldKind {
     probe::<T>(path).kind
 }
 
+/// Returns `true` if a part of the record is a point in time, or a date or timestamp of SQL.
+pub(crate) fn is_instant_at<T: DeserializeOwned>(path: &[&'static str]) -> bool {
+    probe::<T>(path).is_instant
+}
+
 /// Returns the fields of a part of the record.
 pub(crate) fn fields_at<T: DeserializeOwned>(path: &[&'static str]) -> Option<TypeFields> {
     let record = probe::<T>(path);
@@ -83,6 +88,7 @@ struct Answer {
     is_optional: bool,
     field: Option<u64>,
     kind: FieldKind,
+    is_instant: bool,
 }
 
 /// Finds the type at the end of a path.
@@ -119,6 +125,7 @@ impl Question<'_> {
 macro_rules! answer {
     ($kind:ident: $($method:ident($($type:ty),*))*) => {$(
         fn $method<V: Visitor<'de>>(self, $(_: $type,)* _: V) -> Result<V::Value, Error> {
+            self.answer.is_instant |= is_instant::<V::Value>();
             self.answer.kind = if is_timestamp::<V::Value>() { FieldKind::Timestamp } else { FieldKind::$kind };
             stop()
         }
@@ -143,9 +150,10 @@ impl<'de> Deserializer<'de> for Question<'_> {
 
     fn deserialize_newtype_struct<V: Visitor<'de>>(
         self,
-        _: &'static str,
+        name: &'static str,
         visitor: V,
     ) -> Result<V::Value, Error> {
+        self.answer.is_instant |= name == late_type::TIME_NAME;
         visitor.visit_newtype_struct(self)
     }
 

@@ -3,7 +3,7 @@
 use super::{column_list, expect, name, position, skip_comment, take, types};
 use crate::options::Setting;
 use crate::problem::{PlanResult, refuse};
-use crate::row::types::TimeDigits;
+use crate::row::types::DeclaredTime;
 use arrow::datatypes::DataType;
 use datafusion_sql::sqlparser::ast::Expr;
 use datafusion_sql::sqlparser::parser::Parser;
@@ -22,17 +22,8 @@ pub struct TableDefinition {
 
 /// The origin of a column's values.
 pub enum ColumnSource {
-    /// `digits` has the precisions that the script names for times.
-    Stored {
-        data_type: DataType,
-        is_nullable: bool,
-        digits: TimeDigits,
-    },
-    Metadata {
-        data_type: DataType,
-        key: String,
-        is_virtual: bool,
-    },
+    Stored { data_type: DataType, is_nullable: bool, times: Vec<DeclaredTime> },
+    Metadata { data_type: DataType, key: String, is_virtual: bool },
     Computed(Box<Expr>),
 }
 
@@ -119,10 +110,10 @@ fn column_source(parser: &mut Parser<'_>, name: &str) -> PlanResult<ColumnSource
         return Ok(ColumnSource::Computed(Box::new(parser.parse_expr()?)));
     }
 
-    let (types::DeclaredType { data_type, .. }, digits) = types::of_column(parser, name)?;
+    let (types::DeclaredType { data_type, .. }, times) = types::of_column(parser, name)?;
     let is_nullable = take(parser, "NULL") || !take(parser, "NOT NULL");
     if !take(parser, "METADATA") {
-        return Ok(ColumnSource::Stored { data_type, is_nullable, digits });
+        return Ok(ColumnSource::Stored { data_type, is_nullable, times });
     }
 
     let key = if take(parser, "FROM") { quoted(parser)? } else { name.to_owned() };

@@ -3,7 +3,7 @@
 use super::dialect::Flink;
 use super::{MAX_DEPTH, position, take, too_deep};
 use crate::problem::{PlanResult, Problem, refuse};
-use crate::row::types::{ITEM, TIME, TimeDigits, array_of, column, timestamp};
+use crate::row::types::{DeclaredTime, ITEM, TIME, array_of, column, timestamp};
 use arrow::datatypes::{DataType, Field};
 use datafusion_sql::sqlparser::parser::Parser;
 use datafusion_sql::sqlparser::tokenizer::Token;
@@ -43,11 +43,14 @@ pub fn parse(parser: &mut Parser<'_>) -> PlanResult<DeclaredType> {
     Ok(of_column(parser, "")?.0)
 }
 
-/// Also returns the digits that the script names for the times in a column.
-pub fn of_column(parser: &mut Parser<'_>, name: &str) -> PlanResult<(DeclaredType, TimeDigits)> {
+/// Also returns what the script says about the times in a column.
+pub fn of_column(
+    parser: &mut Parser<'_>,
+    name: &str,
+) -> PlanResult<(DeclaredType, Vec<DeclaredTime>)> {
     let path = vec![name.to_owned()];
-    let mut reader = TypeParser { parser, has_closed_outer: false, path, digits: Vec::new() };
-    Ok((reader.declared(0)?, reader.digits))
+    let mut reader = TypeParser { parser, has_closed_outer: false, path, times: Vec::new() };
+    Ok((reader.declared(0)?, reader.times))
 }
 
 pub fn no_maps() -> Problem {
@@ -61,7 +64,7 @@ struct TypeParser<'p, 'a> {
     has_closed_outer: bool,
     /// The names from the column down to the present part.
     path: Vec<String>,
-    digits: TimeDigits,
+    times: Vec<DeclaredTime>,
 }
 
 impl TypeParser<'_, '_> {
@@ -86,9 +89,10 @@ impl TypeParser<'_, '_> {
             numbers = self.parser.parse_comma_separated(Parser::parse_literal_uint)?;
             self.parser.expect_token(&Token::RParen)?;
         }
-        for words in ["PRECISION", "WITHOUT TIME ZONE", "WITH LOCAL TIME ZONE"] {
+        for words in ["PRECISION", "WITHOUT TIME ZONE"] {
             take(self.parser, words);
         }
+        let is_instant = take(self.parser, "WITH LOCAL TIME ZONE") || name == "TIMESTAMP_LTZ";
 
         let data_type = match name {
             "BOOLEAN" => DataType::Boolean,
@@ -108,8 +112,9 @@ impl TypeParser<'_, '_> {
             _ => return Err(Problem::unknown("type", name, NAMES)),
         };
 
-        if let Some(digits) = numbers.first().filter(|_| data_type.is_temporal()) {
-            self.digits.push((self.path.clone(), *digits));
+        if data_type.is_temporal() {
+            let digits = numbers.first().copied();
+            self.times.push(DeclaredTime { path: self.path.clone(), digits, is_instant });
         }
 
         let default_length = match name {

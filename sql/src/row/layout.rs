@@ -1,6 +1,6 @@
 //! The columns of a table as a format sees them. To the connectors, a [`TableRow`] is a struct like any other.
 
-use super::types::TimeDigits;
+use super::types::DeclaredTime;
 use super::{Row, Value};
 use arrow::datatypes::{DataType, FieldRef, TimeUnit};
 use std::sync::Once;
@@ -32,6 +32,18 @@ pub enum Typing {
     InferredAndWhole,
 }
 
+/// The treatment of a value with more digits than its column.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub enum Exactness {
+    /// It is rounded, as in Flink.
+    #[default]
+    Rounding,
+    /// Files have types of their own. A decimal or a date must fit, while `FLOAT` and `TIMESTAMP(3)` ask for fewer digits.
+    Declared,
+    /// The types are those of some files. Nobody has asked for fewer digits, so all values of the other files must fit.
+    Sampled,
+}
+
 /// The way in which the values of a table are read and written.
 #[derive(Clone, Default)]
 pub struct Rules {
@@ -44,16 +56,18 @@ pub struct Rules {
     /// The decimal sign and the separator of thousands in CSV.
     pub numbers: Numbers,
     pub typing: Typing,
+    pub exactness: Exactness,
     /// A schema tells the unit of the numbers that stand for times in JSON.
     pub has_schema: bool,
     /// Such numbers have the precision of their column in a database.
     pub is_from_debezium: bool,
     /// Their unit in columns with microseconds, if the script names it.
     pub debezium_unit: Option<TimeUnit>,
-    /// The columns of times whose precision the script names, with that.
-    pub time_digits: TimeDigits,
+    pub declared_times: Vec<DeclaredTime>,
     /// The columns of the primary key, if the table is read as changes.
     pub key: Vec<String>,
+    /// The rows of those changes may lack it, so that only their messages have it.
+    pub has_key_apart: bool,
 }
 
 impl Rules {
@@ -68,11 +82,7 @@ impl Rules {
 
     /// Returns the rules for the parts of a column.
     fn within(&self, column: &str) -> Rules {
-        let below = self.time_digits.iter().filter(|(path, _)| path.len() > 1 && path[0] == column);
-        Rules {
-            time_digits: below.map(|(path, digits)| (path[1..].to_vec(), *digits)).collect(),
-            ..self.clone()
-        }
+        Rules { declared_times: DeclaredTime::within(&self.declared_times, column), ..self.clone() }
     }
 }
 
@@ -95,7 +105,7 @@ pub(super) struct Column {
     pub data_type: DataType,
     /// The precision of a time, if the script names it.
     pub digits: Option<u64>,
-    /// Used up by the warning that the unit of a time was guessed.
+    /// Used up by the warning that the unit of a time was guessed, or that it has lost digits.
     pub warning: Once,
     /// The fields of a `ROW`, or the item of an `ARRAY`.
     pub parts: Option<&'static Layout>,
@@ -113,11 +123,8 @@ impl Layout {
             name: field.name().clone(),
             index: *index,
             data_type: field.data_type().clone(),
-            digits: rules
-                .time_digits
-                .iter()
-                .find(|(path, _)| *path == [field.name().as_str()])
-                .map(|(_, digits)| *digits),
+            digits: DeclaredTime::of(&rules.declared_times, field.name())
+                .and_then(|time| time.digits),
             warning: Once::new(),
             parts: match field.data_type() {
                 DataType::Struct(fields) => {

@@ -2,6 +2,7 @@
 
 mod cell;
 mod debezium_times;
+mod exact;
 #[cfg(test)]
 mod tests;
 
@@ -146,7 +147,11 @@ impl<'de> Visitor<'de> for KeyFields {
                 declared.join(", ")
             )
         });
-        Ok(KeyRow { values, mismatch })
+        match mismatch {
+            // The source tries the row of a change first, and then the key of its message.
+            Some(mismatch) if self.0.rules.has_key_apart => Err(Error::custom(mismatch)),
+            mismatch => Ok(KeyRow { values, mismatch }),
+        }
     }
 }
 

@@ -13,17 +13,40 @@ pub const TIME: DataType = Time32(TimeUnit::Millisecond);
 /// The name of the item of an `ARRAY`.
 pub const ITEM: &str = "element";
 
-/// The digits of the fractions of times, each with the names of its column and of the fields around it.
-pub type TimeDigits = Vec<(Vec<String>, u64)>;
+/// What a script says about a time beyond its type. Checkpoints contain neither.
+#[derive(Clone)]
+pub struct DeclaredTime {
+    /// The names of its column and of the fields around it.
+    pub path: Vec<String>,
+    pub digits: Option<u64>,
+    /// `true` for a `TIMESTAMP_LTZ`.
+    pub is_instant: bool,
+}
 
-/// Returns a column whose timestamps are in a zone, and have milliseconds instead of seconds, which Parquet doesn't have.
-pub fn for_parquet(column: &Field, zone: Option<&str>) -> Field {
+impl DeclaredTime {
+    pub fn of<'a>(times: &'a [Self], column: &str) -> Option<&'a Self> {
+        times.iter().find(|time| time.path == [column])
+    }
+
+    /// Returns the times in the parts of a column.
+    pub fn within(times: &[Self], column: &str) -> Vec<Self> {
+        let below = times.iter().filter(|time| time.path.len() > 1 && time.path[0] == column);
+        below.map(|time| DeclaredTime { path: time.path[1..].to_vec(), ..*time }).collect()
+    }
+}
+
+/// Returns a column with milliseconds instead of seconds, which Parquet doesn't have. Its timestamps are instants, unless `times`
+/// declares them as local ones.
+pub fn for_parquet(column: &Field, times: &[DeclaredTime]) -> Field {
+    let within = DeclaredTime::within(times, column.name());
     let data_type = match column.data_type() {
-        Timestamp(unit, own) => {
-            Timestamp(TimeUnit::Millisecond.max(*unit), zone.map(Into::into).or(own.clone()))
+        Timestamp(unit, _) => {
+            let is_instant =
+                DeclaredTime::of(times, column.name()).is_none_or(|time| time.is_instant);
+            Timestamp(TimeUnit::Millisecond.max(*unit), is_instant.then(|| "+00:00".into()))
         }
-        List(item) => List(for_parquet(item, zone).into()),
-        Struct(fields) => Struct(fields.iter().map(|field| for_parquet(field, zone)).collect()),
+        List(item) => List(for_parquet(item, &within).into()),
+        Struct(fields) => Struct(fields.iter().map(|field| for_parquet(field, &within)).collect()),
         other => other.clone(),
     };
     column.clone().with_data_type(data_type)

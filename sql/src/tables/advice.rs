@@ -13,6 +13,8 @@ const IN_SQL: &[(Advice, &str)] = &[
     // Files and formats
     (WRITE_BESIDE, "empty this one"),
     (REPLACE_OUTPUT, "empty this one"),
+    (SKIP_FILE, "name it in 'source.skip-files' of CREATE TABLE to go on without it"),
+    (TRUST_FILE, "name it in 'source.trust-files'"),
     (FOLLOW, "'source.monitor-interval'"),
     (ENCODING, "'encoding'"),
     (WESTERN_ENCODING, "'encoding' = 'windows-1252' in CREATE TABLE"),

@@ -8,13 +8,13 @@ use super::source::{Matching, Reading};
 use super::{Accepts, Rows, Table, avro_schema, inference, sink};
 use crate::options::Setting;
 use crate::problem::{PlanResult, refuse};
-use crate::row::layout::{Layout, Notation, Rules, TableRow, Typing};
+use crate::row::layout::{Exactness, Layout, Notation, Rules, TableRow, Typing};
 use crate::row::types;
 use arrow::datatypes::DataType;
 use std::path::{Path, PathBuf};
 use tidegate::prelude::*;
 use tidegate::stream::SinkHandle;
-use tidegate_connectors::files;
+use tidegate_connectors::files::{self, Paths};
 
 declare_options! { OPTIONS:
     /// A file, a folder or a pattern, also in an object store.
@@ -27,6 +27,10 @@ declare_options! { OPTIONS:
     RECORD_SIZE = "max-record-size": Size;
     /// Follows the files, and looks for more this often. Without it, the table ends.
     MONITOR_INTERVAL = "source.monitor-interval": Time;
+    /// Files, folders and patterns to [leave out](../connectors/lakes.md#an-object-that-cant-be-read), with `;` between them.
+    SKIPPED = "source.skip-files": Text;
+    /// Objects that were uploaded again with the same bytes, and that a checkpoint may therefore continue.
+    TRUSTED = "source.trust-files": Text;
     /// Begins a new file after this time.
     ROLL_INTERVAL = "sink.rolling-policy.rollover-interval": Time;
     /// Begins a new file at this size.
@@ -65,6 +69,8 @@ pub struct Files {
     skipped_lines: u64,
     outage_timeout: Option<Duration>,
     monitor_interval: Option<Duration>,
+    skipped: Paths,
+    trusted: Paths,
     roll_interval: Option<Duration>,
     roll_bytes: Option<u64>,
     is_partitioned: bool,
@@ -84,6 +90,13 @@ macro_rules! rolling {
     }};
 }
 
+/// Applies the options that all kinds of file source have.
+macro_rules! choosing {
+    ($files:expr, $source:expr) => {
+        $source.skip_files($files.skipped.clone()).trust_files($files.trusted.clone())
+    };
+}
+
 impl Files {
     pub fn at(path: &str, format: Format) -> Self {
         Files {
@@ -94,6 +107,8 @@ impl Files {
             skipped_lines: 0,
             outage_timeout: None,
             monitor_interval: None,
+            skipped: Paths::default(),
+            trusted: Paths::default(),
             roll_interval: None,
             roll_bytes: None,
             is_partitioned: false,
@@ -102,7 +117,10 @@ impl Files {
     }
 
     fn new(declared: Declaration<'_>) -> PlanResult<Self> {
-        let format = Format::new(declared.options, "", &FORMATS)?;
+        let mut format = Format::new(declared.options, "", &FORMATS)?;
+        if matches!(format.kind, Kind::Avro | Kind::Parquet) {
+            format.rules.exactness = Exactness::Declared;
+        }
         let mut of_format = format.option_names();
         if format.kind == Kind::Csv {
             of_format.extend(CSV_OPTIONS.map(str::to_owned));
@@ -124,7 +142,11 @@ impl Files {
             ));
         }
 
+        let paths =
+            |name| options.text(name).unwrap_or_default().split(';').map(str::trim).collect();
         Ok(Files {
+            skipped: paths(SKIPPED),
+            trusted: paths(TRUSTED),
             encoding: options.text(ENCODING),
             max_record_bytes: options.read(RECORD_SIZE, Setting::bytes)?,
             skipped_lines: options.read(SKIP_LINES, Setting::number)?.unwrap_or(0),
@@ -184,7 +206,7 @@ impl Files {
         source: FileSource<F>,
         on_error: OnError,
     ) -> FileSource<F> {
-        let source = self.encoding.iter().fold(source, FileSource::encoding);
+        let source = self.encoding.iter().fold(choosing!(self, source), FileSource::encoding);
         let source = self
             .max_record_bytes
             .into_iter()
@@ -252,10 +274,11 @@ impl TableConnector for Files {
             }
             Kind::Avro => reading.with(
                 layout(Matching::ByName),
-                FileSource::avro::<TableRow>(path).on_error(on_error),
+                choosing!(self, FileSource::avro::<TableRow>(path)).on_error(on_error),
             ),
             Kind::Parquet => {
-                let source = FileSource::parquet::<TableRow>(path).on_error(on_error);
+                let source =
+                    choosing!(self, FileSource::parquet::<TableRow>(path)).on_error(on_error);
                 reading.with(
                     layout(Matching::ByName),
                     self.monitor_interval
@@ -299,8 +322,11 @@ impl TableConnector for Files {
                 records.sink("sink", self.adding(FileSink::avro(path, &schema).skip_type_check()))
             }
             Kind::Parquet => {
-                let columns =
-                    table.columns.iter().map(|column| types::for_parquet(column, None)).collect();
+                let columns = table
+                    .columns
+                    .iter()
+                    .map(|column| types::for_parquet(column, &table.declared_times))
+                    .collect();
                 records.sink("sink", rolling!(self, FileSink::parquet(path).with_columns(columns)))
             }
             Kind::Raw => {

@@ -10,9 +10,6 @@ use crate::row::types;
 use tidegate::prelude::*;
 use tidegate::stream::SinkHandle;
 
-/// Timestamps in this zone fit those of Iceberg with and without a zone.
-const UTC: &str = "+00:00";
-
 declare_options! { OPTIONS:
     /// The URL of the catalog, which ends before `/v1`.
     URI = "uri": Text;
@@ -77,10 +74,10 @@ fn open(declared: Declaration<'_>) -> PlanResult<Box<dyn TableConnector>> {
 
     let name = options.text(TABLE).unwrap_or(table.name.clone());
     let name = format!("{}.{name}", options.required(DATABASE)?.value);
+    // Instants fit the timestamps of Iceberg with and without a zone.
+    let columns = table.columns.iter().map(|column| types::for_parquet(column, &[])).collect();
     let mut sink = IcebergSink::rest(&options.required(URI)?.value, name)
-        .with_columns(
-            table.columns.iter().map(|column| types::for_parquet(column, Some(UTC))).collect(),
-        )
+        .with_columns(columns)
         .tls(declared.tls()?.unwrap_or_default())
         .partition_by(partitions)
         .upsert_on(table.key_names());

@@ -2,6 +2,7 @@
 
 mod csv_columns;
 mod json_columns;
+mod parquet_columns;
 mod values;
 
 pub use csv_columns::check_header;
@@ -11,7 +12,7 @@ use super::files::Files;
 use super::format::{Format, Kind};
 use super::source::{IntoChange, Reading, collect};
 use crate::problem::{PlanResult, refuse};
-use crate::row::layout::{Layout, Rules, Typing};
+use crate::row::layout::{Exactness, Layout, Rules, Typing};
 use crate::row::types;
 use arrow::datatypes::{DataType, Field, Fields};
 use tidegate::operator::Source;
@@ -61,10 +62,11 @@ pub fn table_of(path: &str) -> PlanResult<Table> {
     let Inferred { columns, doubts } = match format.kind {
         Kind::Csv => csv_columns::infer(path, &mut format)?,
         Kind::Json => json_columns::infer(path)?,
-        _ => of_parquet(path)?,
+        _ => parquet_columns::infer(path)?,
     };
-    if format.kind != Kind::Parquet {
-        format.rules.typing = Typing::Inferred;
+    match format.kind {
+        Kind::Parquet => format.rules.exactness = Exactness::Sampled,
+        _ => format.rules.typing = Typing::Inferred,
     }
 
     let files = Files::at(path, format);
@@ -95,26 +97,4 @@ fn first_records<S: Source<Item: IntoChange>>(
         Ok(reading.with(Layout::whole(&[], &Rules::default()), source))
     })?;
     Ok(rows.iter().map(|row| row[0].text().to_owned()).collect())
-}
-
-fn of_parquet(path: &str) -> PlanResult<Inferred> {
-    let Some((file, stored)) = FileSource::parquet::<()>(path).first_columns()? else {
-        refuse!("there is no file at '{path}'")
-    };
-    let to_column = |field: &Field| {
-        types::nearest_column(field).unwrap_or(types::column(field.name(), DataType::Utf8))
-    };
-    let mut columns: Vec<Field> = stored.iter().map(|field| to_column(field)).collect();
-
-    let folders = file.parent().into_iter().flatten();
-    for (name, value) in folders.filter_map(|folder| folder.to_str()?.split_once('=')) {
-        if !columns.iter().any(|column| column.name().eq_ignore_ascii_case(name)) {
-            let is_integer = values::of_cell(value) == DataType::Int64;
-            columns.push(types::column(
-                name,
-                if is_integer { DataType::Int64 } else { DataType::Utf8 },
-            ));
-        }
-    }
-    Ok(Inferred { columns, doubts: Vec::new() })
 }

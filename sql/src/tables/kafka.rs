@@ -6,7 +6,7 @@ use super::connector::{
 use super::declared::declare_options;
 use super::format::{Format, Kind};
 use super::messages::Codec;
-use super::source::{IntoChange, Matching, Reading};
+use super::source::{IntoChange, Matching, Reading, fill_from_key};
 use super::{Accepts, Metadata, Rows, Table};
 use crate::options::{Options, Setting};
 use crate::problem::{PlanResult, refuse};
@@ -242,6 +242,44 @@ impl Kafka {
         Ok(sink.build().map_err(Error::from)?)
     }
 
+    fn read_debezium(&self, reading: &Reading<'_>) -> PlanResult<Rows> {
+        let table = reading.table;
+        let is_lost = |column: &&usize| {
+            table.physical().contains(column)
+                && !self.value_columns.contains(column)
+                && !table.key.contains(column)
+        };
+        if let Some(lost) = reading.columns.iter().find(is_lost) {
+            refuse!(
+                "changes take only their PRIMARY KEY from the key of a message, and '{}' is no part of it; remove '{VALUE_FIELDS}'",
+                table.columns[*lost].name()
+            );
+        }
+
+        let has_schema =
+            self.value.text("schema-include").is_some_and(|flag| flag.eq_ignore_ascii_case("true"));
+        let notation = if has_schema { Notation::Typed } else { self.value.rules.notation };
+        let rules = Rules {
+            notation,
+            key: table.key_names(),
+            has_key_apart: self.value_columns != table.physical(),
+            declared_times: table.declared_times.clone(),
+            ..self.value.rules.clone()
+        };
+        let layout = reading.layout(&table.physical(), &rules, Matching::ByName);
+
+        match self.value.kind {
+            Kind::DebeziumJson => {
+                self.source(KafkaSource::debezium::<KeyRow, TableRow>(), layout, reading)
+            }
+            _ => self.source(
+                KafkaSource::debezium_avro::<KeyRow, TableRow>(&self.value.registry()?),
+                layout,
+                reading,
+            ),
+        }
+    }
+
     fn source<D: Deserializer<Item: IntoChange>>(
         &self,
         mut source: KafkaSourceBuilder<D>,
@@ -300,29 +338,7 @@ impl TableConnector for Kafka {
 
     fn read(&self, reading: &Reading<'_>) -> PlanResult<Rows> {
         if self.value.kind.is_debezium() {
-            let has_schema = self
-                .value
-                .text("schema-include")
-                .is_some_and(|flag| flag.eq_ignore_ascii_case("true"));
-            let notation = if has_schema { Notation::Typed } else { self.value.rules.notation };
-            let rules = Rules {
-                notation,
-                key: reading.table.key_names(),
-                time_digits: reading.table.time_digits.clone(),
-                ..self.value.rules.clone()
-            };
-            let layout = reading.layout(&self.value_columns, &rules, Matching::ByName);
-
-            return match self.value.kind {
-                Kind::DebeziumJson => {
-                    self.source(KafkaSource::debezium::<KeyRow, TableRow>(), layout, reading)
-                }
-                _ => self.source(
-                    KafkaSource::debezium_avro::<KeyRow, TableRow>(&self.value.registry()?),
-                    layout,
-                    reading,
-                ),
-            };
+            return self.read_debezium(reading);
         }
 
         let codec = |format: &Format, columns: &[usize]| {
@@ -457,10 +473,7 @@ impl Messages {
     }
 
     fn complete(&self, mut row: Row, key: Row, record: &ConsumerRecord<'_>) -> RowChange {
-        row.iter_mut()
-            .zip(key)
-            .filter(|(value, _)| value.is_null())
-            .for_each(|(value, of_key)| *value = of_key);
+        fill_from_key(&mut row, key);
 
         for (index, content) in &self.metadata {
             row[*index] = match content {

@@ -158,8 +158,17 @@ impl IntoChange for Change<KeyRow, TableRow> {
         if let Some(mismatch) = self.key.mismatch {
             return Err(Error::user(mismatch));
         }
-        self.after.map_or(Ok(RowChange::delete(self.key.values)), TableRow::into_change)
+        let Some(mut row) = self.after else { return Ok(RowChange::delete(self.key.values)) };
+
+        fill_from_key(&mut row.values, self.key.values);
+        row.into_change()
     }
+}
+
+/// Gives a row the columns that only the key of its message has.
+pub(super) fn fill_from_key(row: &mut Row, key: Row) {
+    let lacking = row.iter_mut().zip(key).filter(|(value, _)| value.is_null());
+    lacking.for_each(|(value, of_key)| *value = of_key);
 }
 
 /// The source of a connector, for one table.

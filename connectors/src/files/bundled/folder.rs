@@ -3,14 +3,15 @@
 use super::parts::end_of_part;
 use crate::files::sink::create_folder;
 use crate::files::sink::part_files::{folder_of, remove, sync_folder};
+use crate::files::source::names::{is_hidden, tidy_url};
 use crate::files::source::objects::is_object;
-use crate::files::source::plan::{is_data, list_folder};
+use crate::files::source::plan::list_folder;
 use crate::kit::advice::REPLACE_OUTPUT;
 use crate::kit::bucket::{Bucket, explained, failure};
 use crate::kit::bundle::Progress;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
-use std::ops::ControlFlow::{Break, Continue};
+use std::ops::ControlFlow::{self, Break, Continue};
 use std::path::Path;
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::hash::random;
@@ -18,6 +19,9 @@ use tidegate_engine::location::local_path;
 
 /// The start of the names of local files that are being written.
 const UNFINISHED: &str = ".unfinished-part-";
+
+/// A listing counts as sorted after this many further names in order. Those of a directory bucket of S3 have none.
+const NAMES_THAT_SHOW_ORDER: usize = 100;
 
 pub(super) struct Folder {
     /// The path or URL, with a slash at its end.
@@ -40,6 +44,7 @@ impl Folder {
             local_path(path).map_err(Error::user)?;
             None
         };
+        let text = if bucket.is_some() { &tidy_url(text) } else { text };
         Ok(Folder { root: format!("{}/", text.trim_end_matches('/')), bucket })
     }
 
@@ -64,11 +69,7 @@ impl Folder {
 
         let mut found = Vec::new();
         let listed = match &self.bucket {
-            Some(bucket) => bucket.list(folder, Some(&start), |url, _| {
-                let next = if url.starts_with(&start) { Continue(()) } else { Break(()) };
-                found.push(url);
-                next
-            }),
+            Some(bucket) => bucket.list(folder, Some(&start), gather_from(&start, &mut found)),
             None => list_local(folder, &mut found),
         };
         listed.map_err(failure("list", folder))?;
@@ -101,9 +102,8 @@ impl Folder {
 
     /// Returns `true` for a part that readers of this folder see.
     fn is_output(&self, path: &str) -> bool {
-        // A listing gives the folder its own spelling, which has the same levels.
         let levels = Path::new(&self.root).components().count();
-        end_of_part(path).is_some() && Path::new(path).iter().skip(levels).all(is_data)
+        end_of_part(path).is_some() && !Path::new(path).iter().skip(levels).any(is_hidden)
     }
 
     pub fn expect_no_parts(&self) -> Result {
@@ -129,7 +129,7 @@ impl Folder {
         let resolve = |path: &Path| path.canonicalize().map_err(failure("list", &self.root));
         let partition = resolve(folder_of(part.as_ref()))?;
         let below_root = partition.strip_prefix(resolve(self.root.as_ref())?);
-        if below_root.is_ok_and(|below| below.iter().all(is_data)) {
+        if below_root.is_ok_and(|below| !below.iter().any(is_hidden)) {
             return Ok(());
         }
         Err(Error::user(format_args!(
@@ -180,6 +180,27 @@ impl Folder {
     }
 }
 
+/// Returns a visitor that keeps the URLs with this start. It ends a sorted listing once it is past them.
+fn gather_from<M>(
+    start: &str,
+    found: &mut Vec<String>,
+) -> impl FnMut(String, M) -> ControlFlow<()> {
+    let mut previous = start.to_owned();
+    let mut is_sorted = true;
+    let mut others = 0;
+
+    move |url, _| {
+        if url.starts_with(start) {
+            found.push(url.clone());
+        } else {
+            others += 1;
+        }
+        is_sorted &= previous <= url;
+        previous = url;
+        if is_sorted && others > NAMES_THAT_SHOW_ORDER { Break(()) } else { Continue(()) }
+    }
+}
+
 fn list_local(folder: &str, paths: &mut Vec<String>) -> io::Result<()> {
     let entries = match fs::read_dir(folder) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
@@ -189,4 +210,22 @@ fn list_local(folder: &str, paths: &mut Vec<String>) -> io::Result<()> {
         paths.push(entry?.path().display().to_string());
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_sorted_listing_ends_early() {
+        let sorted: Vec<_> = (1000..2000).map(|number| format!("part-{number}")).collect();
+        let reversed = sorted.iter().rev().cloned().collect();
+
+        for (listing, ends_early) in [(sorted, true), (reversed, false)] {
+            let mut found = Vec::new();
+            let mut gather = gather_from("part-100", &mut found);
+            let end = listing.into_iter().try_for_each(move |url| gather(url, ()));
+            assert_eq!((found.len(), end.is_break()), (10, ends_early));
+        }
+    }
 }

@@ -48,6 +48,10 @@ impl Chunks {
         }
     }
 
+    pub fn has_failed(&self) -> bool {
+        self.shared.lock().error.is_some()
+    }
+
     pub fn take_error(&self) -> Option<io::Error> {
         self.shared.lock().error.take()
     }

@@ -1,60 +1,62 @@
 //! Finds the fields of a type among the columns of a file, and in the names of its folders.
 
+use super::folders::{partitions_of, value_for};
+use super::footer::Footer;
+use crate::format::columns::meaning::Meaning;
 use crate::mapping::names::{FieldNames, warn_once, warning};
 use crate::mapping::tree::Tree;
 use crate::mapping::type_fields::{FieldKind, kind_at};
-use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
-use std::borrow::Cow;
 use std::path::Path;
 
-/// The value of a folder for null, as Hive and Spark write it.
-const NULL: &str = "__HIVE_DEFAULT_PARTITION__";
-
 pub(super) struct Projection {
-    /// The positions of the columns to read.
+    /// The positions of the columns to read, and their meanings.
     pub columns: Vec<usize>,
+    pub meaning: Meaning,
     /// The names and the values that folders add to each row.
     pub constants: Vec<(Tree<'static>, Tree<'static>)>,
 }
 
 impl Projection {
-    pub fn of<T: DeserializeOwned>(columns: &[&str], path: &Path) -> Self {
+    pub fn of<T: DeserializeOwned>(footer: &Footer, path: &Path) -> Self {
+        let stored = footer.arrow.schema().fields();
+        let is_tuple = matches!(kind_at::<T>(&[]), FieldKind::List | FieldKind::Other);
+        let folders = if is_tuple { Vec::new() } else { partitions_of(path) };
+
         // The innermost folder wins.
-        let mut names: Vec<Cow<'_, str>> = columns.iter().map(|&name| name.into()).collect();
+        let mut names: Vec<_> = stored.iter().map(|column| column.name().clone()).collect();
         let mut values = Vec::new();
-        for (name, value) in
-            path.iter().rev().skip(1).filter_map(|folder| folder.to_str()?.split_once('='))
-        {
-            let name = unescape(name);
+        for (name, value) in folders.into_iter().rev() {
             if !names.iter().any(|known| known.eq_ignore_ascii_case(&name)) {
                 names.push(name);
-                values.push(unescape(value));
+                values.push(value);
             }
         }
 
-        let mut projection = Projection { columns: Vec::new(), constants: Vec::new() };
-        for (position, kind) in wanted::<T>(&names) {
-            match position.checked_sub(columns.len()) {
-                None => projection.columns.push(position),
-                Some(folder) => projection.constants.push((
-                    Tree::Text(names[position].to_string().into()),
-                    constant(&values[folder], kind),
+        let mut columns = Vec::new();
+        let mut constants = Vec::new();
+        for (position, field) in wanted::<T>(&names) {
+            match position.checked_sub(stored.len()) {
+                None => columns.push(position),
+                Some(folder) => constants.push((
+                    Tree::Text(names[position].clone().into()),
+                    value_for::<T>(field, values[folder].as_deref()),
                 )),
             }
         }
-        projection
+
+        // Batches have their columns in the order of the file.
+        columns.sort_unstable();
+        columns.dedup();
+        let meanings = columns.iter().map(|position| footer.meanings[*position].clone());
+        Projection { meaning: Meaning::Parts(meanings.collect()), columns, constants }
     }
 }
 
-fn unescape(text: &str) -> Cow<'_, str> {
-    percent_decode_str(text).decode_utf8().unwrap_or(text.into())
-}
-
-/// Returns the positions of the names that `T` reads, with the kinds of their fields.
-fn wanted<T: DeserializeOwned>(names: &[Cow<'_, str>]) -> Vec<(usize, FieldKind)> {
+/// Returns the positions of the names that `T` reads, with their fields if it is a struct.
+fn wanted<T: DeserializeOwned>(names: &[String]) -> Vec<(usize, Option<&'static str>)> {
     let Some(fields) = FieldNames::of::<T>() else {
-        return (0..names.len()).map(|position| (position, FieldKind::Any)).collect();
+        return (0..names.len()).map(|position| (position, None)).collect();
     };
 
     let matches = fields.match_names(names);
@@ -65,18 +67,5 @@ fn wanted<T: DeserializeOwned>(names: &[Cow<'_, str>]) -> Vec<(usize, FieldKind)
         .iter()
         .flatten()
         .filter_map(|&field| Some((names.iter().position(|name| name == field)?, field)));
-    exact
-        .chain(matches.renamed)
-        .map(|(position, field)| (position, kind_at::<T>(&[field])))
-        .collect()
-}
-
-fn constant(text: &str, kind: FieldKind) -> Tree<'static> {
-    match kind {
-        _ if text == NULL => Tree::Null,
-        FieldKind::Bool if let Ok(value) = text.to_ascii_lowercase().parse() => Tree::Bool(value),
-        FieldKind::Timestamp if let Ok(millis) = text.parse() => Tree::Integer(millis),
-        FieldKind::Integer | FieldKind::Float => Tree::Literal(text.to_owned().into()),
-        _ => Tree::Text(text.to_owned().into()),
-    }
+    exact.chain(matches.renamed).map(|(position, field)| (position, Some(field))).collect()
 }

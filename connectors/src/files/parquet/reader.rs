@@ -1,12 +1,13 @@
 //! Turns the rows of one subtask into records, and keeps its position.
 
+use super::footer::Footer;
 use super::projection::Projection;
 use super::thread::{Event, Fetched, Thread};
 use crate::files::read_positions::{self, ReadPosition};
-use crate::files::source::listing::{Backlog, Listing, name_hash};
+use crate::files::source::listing::{Backlog, Listing, Names};
 use crate::files::source::plan::Split;
 use crate::files::source::text::form::Form;
-use crate::format::columns::trees::{entries_at, is_tuple};
+use crate::format::columns::trees::entries_at;
 use crate::kit::dead_letters::BadRecords;
 use crate::kit::reader_thread::{ReaderThread, Received};
 use crate::mapping::misfit::{Cause, Misfit};
@@ -34,8 +35,8 @@ const MAX_IDLE_WAIT: Duration = Duration::from_secs(60);
 pub struct ParquetReader<T> {
     /// The unfinished splits. The first one is being read, and the offset of its position counts rows.
     splits: VecDeque<Split>,
-    /// The hashes of all names, if files are followed.
-    names: Option<Vec<u64>>,
+    /// `None` unless files are followed.
+    names: Option<Names>,
     backlog: Backlog,
     events: ReaderThread<Event>,
     /// A batch, and its next row.
@@ -58,7 +59,7 @@ impl<T: DeserializeOwned> ParquetReader<T> {
     ) -> Result<Self> {
         let names = listing.as_ref().map(Listing::seen);
         let unread = splits.clone();
-        let project: fn(&[&str], &Path) -> Projection = Projection::of::<T>;
+        let project: fn(&Footer, &Path) -> Projection = Projection::of::<T>;
         let read = move |outlet| Thread { project, outlet }.run(unread, listing);
         let events =
             ReaderThread::start("tidegate-parquet", MAX_QUEUED_EVENTS, context.waker(), read)?;
@@ -87,9 +88,7 @@ impl<T: DeserializeOwned> ParquetReader<T> {
             self.splits.front().map(|split| split.path.display().to_string()).unwrap_or_default();
         match event {
             Event::Found(files) => {
-                self.names
-                    .get_or_insert_default()
-                    .extend(files.iter().map(|file| name_hash(&file.path)));
+                files.iter().for_each(|file| self.names.get_or_insert_default().add(&file.path));
                 files.iter().for_each(|file| self.backlog.add(file));
                 self.splits.extend(files);
             }
@@ -118,11 +117,10 @@ impl<T: DeserializeOwned> ParquetReader<T> {
         out: &mut impl Collector<T>,
     ) -> Result<usize> {
         let end = fetched.rows.len().min(start.saturating_add(budget));
-        let is_tuple = is_tuple(&fetched.rows);
         let mut emitted = 0;
         for row in start..end {
             self.origin.set(fetched.first + row as u64 + 1, 0);
-            let tree = tree_of(&fetched, row, is_tuple);
+            let tree = tree_of(&fetched, row);
             match tree.read(true) {
                 Ok(record) => {
                     if self.tap.is_wanted() {
@@ -168,12 +166,8 @@ fn text_of(row: &Tree<'_>) -> String {
     row.read::<serde_json::Value>(true).map_or_else(|_| format!("{row:?}"), |json| json.to_string())
 }
 
-fn tree_of(fetched: &Fetched, row: usize, is_tuple: bool) -> Tree<'_> {
-    let entries = entries_at(&fetched.rows, row);
-    if is_tuple {
-        return Tree::List(entries.map(|(_, value)| value).collect());
-    }
-
+fn tree_of(fetched: &Fetched, row: usize) -> Tree<'_> {
+    let entries = entries_at(&fetched.rows, &fetched.projection.meaning, row);
     let constants: &[(Tree<'_>, Tree<'_>)] = &fetched.projection.constants;
     Tree::Map(entries.chain(constants.iter().cloned()).collect())
 }
@@ -231,8 +225,8 @@ impl<T: DeserializeOwned + 'static> SourceReader for ParquetReader<T> {
 
     fn splits(&mut self) -> Result<Vec<Vec<u8>>> {
         self.bad.flush()?;
-        let names = self.names.as_deref().map(read_positions::encode_names);
-        self.splits.iter().map(read_positions::encode).chain(names.map(Ok)).collect()
+        let names = self.names.iter().flat_map(read_positions::encode_names);
+        self.splits.iter().map(read_positions::encode).chain(names).collect()
     }
 
     fn close(&mut self) -> Result {

@@ -2,6 +2,7 @@
 
 use crate::files::bundled::Partitioner;
 use crate::format::columns::blocks::Batches;
+use crate::format::columns::skipped::Converter;
 use crate::kit::advice::SET_DEAD_LETTERS;
 use crate::kit::bundle::{Gather, Pack, Partitions, Rows, SEGMENT_BYTES};
 use crate::kit::dead_letters::{BadRecords, OnError};
@@ -43,7 +44,9 @@ pub(crate) trait TableLayout {
 
 /// The records of one subtask on their way into a segment.
 pub struct ArrowRows<T, P> {
-    columns: Fields,
+    converter: Converter,
+    /// The positions of the columns that are written, unless all are.
+    pub(super) written: Option<Vec<usize>>,
     partitioner: P,
     pub(crate) table: Option<Box<dyn TableLayout>>,
     /// The records of the next batch, and the partition of each.
@@ -70,7 +73,8 @@ impl<T: Serialize + DeserializeOwned, P> ArrowRows<T, P> {
         context: &OpenContext<'_>,
     ) -> Result<Self> {
         Ok(ArrowRows {
-            columns,
+            converter: Converter::new(columns),
+            written: None,
             partitioner,
             table: None,
             records: Vec::new(),
@@ -108,8 +112,10 @@ impl<T: Serialize + DeserializeOwned, P> ArrowRows<T, P> {
         places: &mut [usize],
         partitions: &mut Partitions,
     ) -> Result {
-        let mut converted = serde_arrow::to_record_batch(&self.columns, &records)
-            .map_err(|error| error.to_string());
+        let mut converted = self.converter.convert(records);
+        if let (Ok(batch), Some(written)) = (&mut converted, &self.written) {
+            *batch = batch.project(written).map_err(Error::internal)?;
+        }
         if let Some(table) = &self.table {
             if let Ok(Err(reason)) = converted.as_ref().map(|batch| table.check(batch)) {
                 let message = format_args!("could not write to {}: {reason}", self.target);

@@ -24,11 +24,32 @@ use tidegate_engine::sink::{LockContext, OutputLock, RecoveryContext, Sink};
 pub struct ParquetOut {
     on_error: OnError,
     columns: Option<Fields>,
+    left_out: Vec<String>,
 }
 
 impl ParquetOut {
     fn columns<T: Serialize + DeserializeOwned>(&self) -> Result<Fields> {
         self.columns.clone().map_or_else(columns_of::<T>, Ok)
+    }
+
+    /// Returns the positions of the columns that files get.
+    fn written(&self, columns: &Fields) -> Result<Vec<usize>> {
+        let names: Vec<_> = columns.iter().map(|column| column.name().clone()).collect();
+        if let Some(unknown) = self.left_out.iter().find(|name| !names.contains(name)) {
+            return Err(Error::user(format_args!(
+                "could not leave out the column '{unknown}': the records have only {}; correct .without_columns(..)",
+                names.join(", ")
+            )));
+        }
+
+        let written: Vec<_> =
+            (0..names.len()).filter(|at| !self.left_out.contains(&names[*at])).collect();
+        if written.is_empty() {
+            return Err(Error::user(
+                "a Parquet file needs a column; name fewer in .without_columns(..)",
+            ));
+        }
+        Ok(written)
     }
 }
 
@@ -36,7 +57,7 @@ impl FileSink<ParquetOut> {
     /// Creates a sink that writes Parquet files with zstd. Each field of the records is a column.
     pub fn parquet(path: impl Into<PathBuf>) -> PartitionedFileSink<ParquetOut> {
         PartitionedFileSink {
-            format: ParquetOut { on_error: OnError::Fail, columns: None },
+            format: ParquetOut { on_error: OnError::Fail, columns: None, left_out: Vec::new() },
             partitioner: (),
             output: Output::new(path.into()),
         }
@@ -47,6 +68,13 @@ impl<P> PartitionedFileSink<ParquetOut, P> {
     /// Sets the policy for records that can't be written. By default, the first one fails the job.
     pub fn on_error(mut self, policy: impl Into<OnError>) -> Self {
         self.format.on_error = policy.into();
+        self
+    }
+
+    /// Leaves these columns out of the files. Use it for those whose value is in a folder such as `shop=7`: readers take it from
+    /// there, and pandas and pyarrow refuse a column that is in both places.
+    pub fn without_columns(mut self, names: impl IntoIterator<Item: Into<String>>) -> Self {
+        self.format.left_out.extend(names.into_iter().map(Into::into));
         self
     }
 
@@ -64,7 +92,7 @@ impl<T: Serialize + DeserializeOwned + 'static, P: Partitioner<T>> Sink<T>
     type Writer = BundleWriter<ArrowRows<T, P>>;
 
     fn check(&self) -> Result {
-        self.format.columns::<T>()?;
+        self.format.written(&self.format.columns::<T>()?)?;
         self.format.on_error.check()?;
         self.output.check()
     }
@@ -88,13 +116,14 @@ impl<T: Serialize + DeserializeOwned + 'static, P: Partitioner<T>> Sink<T>
     fn open(&self, context: &mut OpenContext<'_>) -> Result<Self::Writer> {
         let folder = self.output.path.display().to_string();
         self.output.open(ParquetFormat, context, |_| {
-            ArrowRows::new(
-                self.format.columns::<T>()?,
-                self.partitioner.clone(),
-                &self.format.on_error,
-                folder,
-                context,
-            )
+            let columns = self.format.columns::<T>()?;
+            let written = self.format.written(&columns)?;
+            let partitioner = self.partitioner.clone();
+
+            let mut rows =
+                ArrowRows::new(columns, partitioner, &self.format.on_error, folder, context)?;
+            rows.written = Some(written);
+            Ok(rows)
         })
     }
 

@@ -1,22 +1,19 @@
 //! The source for Parquet files, and its options.
 
-use super::chunks::Chunks;
+use super::folders::partitions_of;
+use super::opening::{pin_size, with_file};
 use super::reader::ParquetReader;
-use super::thread::{not_parquet, read_footer};
+use crate::files::source::inputs::Inputs;
 use crate::files::source::listing::Listing;
-use crate::files::source::objects::Version;
-use crate::files::source::plan::{Inputs, Split, unreadable};
-use crate::files::source::source_file::SourceFile;
 use crate::files::{FileSource, Paths, read_positions};
 use crate::kit::dead_letters::OnError;
 use arrow_schema::Fields;
 use serde::de::DeserializeOwned;
 use std::marker::PhantomData;
-use std::path::PathBuf;
 use std::time::Duration;
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::checkpoint::{StateParameters, codec};
-use tidegate_engine::error::{Error, Result, catch};
+use tidegate_engine::error::Result;
 use tidegate_engine::source::Source;
 
 /// The size of a split. It has the row groups that begin in it, so a plan needs no footers.
@@ -31,6 +28,13 @@ pub struct ParquetSource<T> {
     on_error: OnError,
     is_in_all_regions: bool,
     record: PhantomData<fn() -> T>,
+}
+
+/// The columns of a file, if it was sampled, and the names and values of its folders.
+#[doc(hidden)]
+pub struct SurveyedFile {
+    pub columns: Fields,
+    pub partitions: Vec<(String, Option<String>)>,
 }
 
 impl FileSource {
@@ -48,7 +52,7 @@ impl FileSource {
 }
 
 impl<T> ParquetSource<T> {
-    /// Also reads new files, for ever. Each name is read once, so a file must be complete when it gets its name.
+    /// Also reads new files, for ever. Each name is read once, as soon as its file has its footer.
     pub fn follow(mut self) -> Self {
         self.follow = Some(self.inputs.poll_interval());
         self
@@ -72,16 +76,36 @@ impl<T> ParquetSource<T> {
         self
     }
 
-    /// Returns the path and the columns of the first file, for SQL.
-    #[doc(hidden)]
-    pub fn first_columns(&self) -> Result<Option<(PathBuf, Fields)>> {
-        let Some(mut split) = self.inputs.files(false)?.into_iter().next() else { return Ok(None) };
-        let size = pin_size(&mut split)?;
-        let file = SourceFile::open(&split).map_err(|error| unreadable(&split.path, &error))?;
+    /// See [`FileSource::skip_files`].
+    pub fn skip_files(mut self, paths: impl Into<Paths>) -> Self {
+        self.inputs.skipped.add(paths.into().0);
+        self
+    }
 
-        let footer = catch(|| read_footer(&Chunks::new(file, size)).map_err(Error::user))
-            .map_err(|error| not_parquet(&split.path, &error))?;
-        Ok(Some((split.path.to_path_buf(), footer.schema().fields().clone())))
+    /// See [`FileSource::trust_files`].
+    pub fn trust_files(mut self, paths: impl Into<Paths>) -> Self {
+        self.inputs.trusted.add(paths.into().0);
+        self
+    }
+
+    /// Describes each file for SQL, and reads the columns of at most `sampled` of them, from the first to the last.
+    #[doc(hidden)]
+    pub fn survey(&self, sampled: usize) -> Result<Vec<SurveyedFile>> {
+        let mut files = self.inputs.files(false)?;
+        files.retain(|file| file.size() != Some(0));
+        let last = files.len().saturating_sub(1);
+        let chosen: Vec<_> = (0..sampled).map(|nth| nth * last / (sampled - 1).max(1)).collect();
+
+        let mut surveyed = Vec::new();
+        for (position, mut file) in files.into_iter().enumerate() {
+            let mut columns = Fields::empty();
+            if chosen.contains(&position) {
+                pin_size(&mut file)?;
+                columns = with_file(&file, |footer, _| Ok(footer.natural_columns()))?;
+            }
+            surveyed.push(SurveyedFile { columns, partitions: partitions_of(&file.path) });
+        }
+        Ok(surveyed)
     }
 
     fn encoded_plan(&self) -> Result<Vec<Vec<u8>>> {
@@ -92,18 +116,6 @@ impl<T> ParquetSource<T> {
         }
         splits.iter().map(read_positions::encode).collect()
     }
-}
-
-/// Returns the size of a file, and notes it in the split. A file that is replaced later is then refused.
-pub(super) fn pin_size(file: &mut Split) -> Result<u64> {
-    let size = file.size().ok_or_else(|| {
-        Error::user(format_args!(
-            "could not read {} as Parquet: it is not a regular file",
-            file.path.display()
-        ))
-    })?;
-    file.version.get_or_insert(Version { size, etag: None });
-    Ok(size)
 }
 
 impl<T: DeserializeOwned + 'static> Source for ParquetSource<T> {
@@ -127,7 +139,9 @@ impl<T: DeserializeOwned + 'static> Source for ParquetSource<T> {
         let (listing, splits) = match self.follow {
             Some(every) => Listing::restore(&self.inputs, every, context)
                 .map(|(listing, splits)| (Some(listing), splits))?,
-            None => (None, read_positions::share_of(context, || self.encoded_plan())?),
+            None => {
+                (None, read_positions::share_of(&self.inputs, context, || self.encoded_plan())?)
+            }
         };
         ParquetReader::new(splits, listing, self.on_error.open_in(context)?, context)
     }

@@ -1,23 +1,19 @@
 //! The thread that reads and decodes the row groups of one subtask.
 
 use super::chunks::Chunks;
+use super::footer::Footer;
+use super::opening::{is_finished, pin_size, with_file};
 use super::projection::Projection;
-use super::source::pin_size;
 use crate::files::source::listing::Listing;
-use crate::files::source::plan::{Split, unreadable};
-use crate::files::source::source_file::SourceFile;
+use crate::files::source::plan::Split;
 use crate::kit::reader_thread::Outlet;
 use arrow_array::StructArray;
-use arrow_schema::{DataType, Schema, TimeUnit};
 use parquet::arrow::ProjectionMask;
-use parquet::arrow::arrow_reader::{
-    ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReaderBuilder,
-};
-use parquet::basic::Type;
+use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use parquet::file::reader::Length;
 use std::path::Path;
 use std::sync::Arc;
-use tidegate_engine::error::{Error, Result, catch};
+use tidegate_engine::error::{Error, Result};
 
 /// The limits of the rows that are decoded together.
 const BATCH_ROWS: i64 = 2048;
@@ -40,7 +36,7 @@ pub(super) enum Event {
 }
 
 pub(super) struct Thread {
-    pub project: fn(&[&str], &Path) -> Projection,
+    pub project: fn(&Footer, &Path) -> Projection,
     pub outlet: Outlet<Event>,
 }
 
@@ -49,14 +45,14 @@ impl Thread {
         let mut is_behind = true;
         loop {
             for split in &splits {
-                self.read(split)?;
+                with_file(split, |footer, chunks| self.read_row_groups(split, footer, chunks))?;
                 self.outlet.send(Event::EndOfSplit)?;
             }
 
             let Some(listing) = &mut listing else {
                 return Ok(());
             };
-            splits = listing.find_new()?;
+            splits = listing.find_new(is_finished)?;
             splits.iter_mut().try_for_each(|file| pin_size(file).map(drop))?;
 
             if !splits.is_empty() {
@@ -69,30 +65,9 @@ impl Thread {
         }
     }
 
-    fn read(&self, split: &Split) -> Result {
-        let path = split.path.display();
-        let failed = |error| unreadable(&split.path, &error);
-        let file = SourceFile::open(split).map_err(failed)?;
-        let size = split.version.as_ref().map_or(0, |version| version.size);
-        if file.size().map_err(failed)? != Some(size) {
-            return Err(Error::user(format_args!(
-                "{path} has changed since the job found it with {size} bytes; put it back, or start without the checkpoint"
-            )));
-        }
-
-        // The library panics on some damaged files.
-        let chunks = Chunks::new(file, size);
-        catch(|| self.read_row_groups(split, &chunks)).map_err(|error| match chunks.take_error() {
-            Some(error) => failed(error),
-            None => not_parquet(&split.path, &error),
-        })
-    }
-
-    fn read_row_groups(&self, split: &Split, chunks: &Chunks) -> Result {
-        let footer = read_footer(chunks).map_err(Error::user)?;
-        let names: Vec<_> =
-            footer.schema().fields().iter().map(|column| column.name().as_str()).collect();
-        let projection = Arc::new((self.project)(&names, &split.path));
+    fn read_row_groups(&self, split: &Split, footer: &Footer, chunks: &Chunks) -> Result {
+        let projection = Arc::new((self.project)(footer, &split.path));
+        let footer = &footer.arrow;
         let mask =
             ProjectionMask::roots(footer.parquet_schema(), projection.columns.iter().copied());
 
@@ -140,35 +115,4 @@ impl Thread {
         }
         Ok(())
     }
-}
-
-pub(super) fn read_footer(chunks: &Chunks) -> parquet::errors::Result<ArrowReaderMetadata> {
-    // The schema that Arrow's writers add would only bring more kinds of arrays for the same values.
-    let options = ArrowReaderOptions::new().with_skip_arrow_metadata(true);
-    let footer = ArrowReaderMetadata::load(chunks, options.clone())?;
-
-    // Spark's old timestamps would become nanoseconds, which overflow silently after the year 2262.
-    let stored = footer.parquet_schema().root_schema().get_fields();
-    let columns = footer.schema().fields().iter().zip(stored).map(|(column, stored)| match column
-        .data_type()
-    {
-        DataType::Timestamp(..) if stored.get_physical_type() == Type::INT96 => Arc::new(
-            (**column).clone().with_data_type(DataType::Timestamp(TimeUnit::Microsecond, None)),
-        ),
-        _ => column.clone(),
-    });
-
-    let schema = Schema::new(Vec::from_iter(columns));
-    if schema.fields() == footer.schema().fields() {
-        return Ok(footer);
-    }
-    ArrowReaderMetadata::try_new(footer.metadata().clone(), options.with_schema(schema.into()))
-}
-
-pub(super) fn not_parquet(path: &Path, error: &Error) -> Error {
-    Error::user(format_args!(
-        "could not read {} as Parquet: {}; check its format, or replace it",
-        path.display(),
-        error.message()
-    ))
 }

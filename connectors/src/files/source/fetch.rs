@@ -235,7 +235,7 @@ impl Thread {
         loop {
             self.read_all(&splits, number, options)?;
             number += splits.len();
-            splits = listing.find_new()?;
+            splits = listing.find_new(|_| true)?;
 
             for (number, split) in (number..).zip(&splits) {
                 self.outlet.send(Event::Found(number, split.clone()))?;

@@ -9,8 +9,9 @@ mod rotation;
 mod search;
 
 use super::fetch::{Event, Thread, Work};
+use super::inputs::Inputs;
 use super::open_file::OpenFile;
-use super::plan::{Inputs, Split};
+use super::plan::Split;
 use super::read_options::ReadOptions;
 use super::text::line_end::LineEnd;
 use crate::files::identity::{self, Identity, Stamp};

@@ -3,10 +3,12 @@
 //! Times of modification can't tell which files are new: an upload in parts has the time of its start. So checkpoints keep a
 //! hash of each name.
 
-use super::plan::{Inputs, Split};
+use super::inputs::Inputs;
+use super::plan::Split;
+use super::spellings::Root;
 use crate::files::identity::checksum;
 use crate::files::read_positions;
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::path::Path;
 use std::time::{Duration, Instant};
 use tidegate_engine::build::OpenContext;
@@ -16,8 +18,21 @@ use tidegate_engine::metrics::Gauge;
 /// The time for which a source waits for a store that fails.
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(120);
 
-pub(crate) fn name_hash(path: &Path) -> u64 {
+fn name_hash(path: &Path) -> u64 {
     checksum(path.as_os_str().as_encoded_bytes())
+}
+
+/// The files that a subtask has found, as checkpoints store them.
+#[derive(Default)]
+pub(crate) struct Names {
+    pub hashes: Vec<u64>,
+    pub roots: BTreeSet<Root>,
+}
+
+impl Names {
+    pub fn add(&mut self, file: &Path) {
+        self.hashes.push(name_hash(file));
+    }
 }
 
 /// Finds the new files of one subtask.
@@ -27,6 +42,11 @@ pub(crate) struct Listing {
     subtask: u64,
     parallelism: u64,
     seen: HashSet<u64>,
+    /// The roots of this run, and those of all runs.
+    roots: BTreeSet<Root>,
+    all_roots: BTreeSet<Root>,
+    /// The names of all subtasks, until the first listing has compared them with the aliases of its files.
+    restored: HashSet<u64>,
     failing_since: Option<Instant>,
     silence: Gauge,
 }
@@ -38,27 +58,42 @@ impl Listing {
         every: Duration,
         context: &OpenContext<'_>,
     ) -> Result<(Self, Vec<Split>)> {
+        let saved = context.all_restored_splits().unwrap_or_default();
+        let (names, unfinished) = read_positions::decode_listed(&saved)?;
+        let roots: BTreeSet<_> = inputs.paths.iter().map(|path| Root::of(path)).collect();
+
+        let mut all_roots = &names.roots | &roots;
+        if names.roots.is_empty() && !names.hashes.is_empty() {
+            all_roots.extend(roots.iter().flat_map(Root::guesses));
+        }
+
+        // A skipped file that was not begun is read once the program no longer skips it.
+        let mut restored = HashSet::from_iter(names.hashes);
+        for split in
+            unfinished.iter().filter(|split| split.at.is_none() && inputs.skips(&split.path))
+        {
+            restored.remove(&name_hash(&split.path));
+        }
+
         let mut listing = Listing {
             inputs: inputs.clone(),
             every,
             subtask: context.subtask().into(),
             parallelism: context.parallelism().into(),
             seen: HashSet::new(),
+            roots,
+            all_roots,
+            restored: HashSet::new(),
             failing_since: None,
             silence: context.metrics().add_group("listing").gauge("silence.seconds"),
         };
-
-        let mut splits = Vec::new();
-        for saved in context.all_restored_splits().unwrap_or_default() {
-            match read_positions::decode_names(&saved) {
-                Some(names) => names.for_each(|name| {
-                    listing.claim(name);
-                }),
-                None => splits.push(read_positions::decode(&saved)?),
-            }
+        listing.seen = restored.iter().copied().filter(|name| listing.owns(*name)).collect();
+        if listing.all_roots.len() > 1 {
+            listing.restored = restored;
         }
 
-        splits.retain(|split| listing.owns(name_hash(&split.path)));
+        let own = unfinished.into_iter().filter(|split| listing.owns(name_hash(&split.path)));
+        let splits = own.filter_map(|split| inputs.resumed(split)).collect();
         Ok((listing, splits))
     }
 
@@ -66,26 +101,38 @@ impl Listing {
         name % self.parallelism == self.subtask
     }
 
-    /// Returns `true` for a name of this subtask that it sees for the first time.
-    fn claim(&mut self, name: u64) -> bool {
-        self.owns(name) && self.seen.insert(name)
+    /// Returns `true` for a finished file of this subtask that no run has found yet.
+    fn claim(&mut self, file: &Split, is_finished: fn(&Split) -> bool) -> bool {
+        let name = name_hash(&file.path);
+        if !self.owns(name) || self.seen.contains(&name) || !is_finished(file) {
+            return false;
+        }
+
+        self.seen.insert(name);
+        let mut aliases =
+            self.roots.iter().flat_map(|root| root.aliases(&file.path, &self.all_roots));
+        self.restored.is_empty() || !aliases.any(|alias| self.restored.contains(&name_hash(&alias)))
     }
 
-    pub fn seen(&self) -> Vec<u64> {
-        self.seen.iter().copied().collect()
+    pub fn seen(&self) -> Names {
+        Names { hashes: self.seen.iter().copied().collect(), roots: self.all_roots.clone() }
     }
 
     /// Returns the files that have appeared since the last call.
-    pub fn find_new(&mut self) -> Result<Vec<Split>> {
+    pub fn find_new(&mut self, is_finished: fn(&Split) -> bool) -> Result<Vec<Split>> {
+        let inputs = self.inputs.clone();
         let mut answered = Instant::now();
-        let mut found = Vec::new();
-        let listed = self.inputs.clone().each_file(true, &mut |split| {
+        let mut is_new = |file: &Split| {
             // The listing of a million objects takes minutes, which are no outage.
             answered = Instant::now();
-            if self.claim(name_hash(&split.path)) {
-                found.push(split);
-            }
-        });
+            self.claim(file, is_finished)
+        };
+
+        let mut found = Vec::new();
+        let listed = inputs.find(true, &mut is_new, &mut found);
+        if listed.is_ok() {
+            self.restored = HashSet::new();
+        }
 
         self.failing_since = listed.is_err().then(|| self.failing_since.unwrap_or(answered));
         let silence = self.failing_since.map_or(Duration::ZERO, |since| since.elapsed());

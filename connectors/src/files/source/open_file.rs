@@ -13,6 +13,7 @@ use super::text::header;
 use super::text::line_end::{LineEnd, LineEndSearch};
 use crate::files::identity::{Head, Identity, Stamp};
 use crate::files::read_positions::ReadPosition;
+use crate::kit::advice::SKIP_FILE;
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
@@ -509,7 +510,7 @@ impl OpenFile {
             return unreadable(&self.path, error);
         }
         Error::external(format_args!(
-            "{} is damaged: {error}, after {} bytes of decompressed data; fetch it again",
+            "{} is damaged: {error}, after {} bytes of decompressed data; fetch it again, or {SKIP_FILE}",
             self.path.display(),
             self.offset + self.filled as u64
         ))

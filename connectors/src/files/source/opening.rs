@@ -113,7 +113,11 @@ where
         let share = (context.subtask(), context.parallelism());
         let options = self.options()?;
         let (splits, follow, listing) = match self.follow {
-            None => (read_positions::share_of(context, || self.encoded_plan())?, None, None),
+            None => (
+                read_positions::share_of(&self.inputs, context, || self.encoded_plan())?,
+                None,
+                None,
+            ),
             Some(every) if self.inputs.are_objects() => {
                 let (listing, splits) = Listing::restore(&self.inputs, every, context)?;
                 (splits, None, Some(listing))

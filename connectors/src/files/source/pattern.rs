@@ -1,5 +1,6 @@
 //! Finds the files of patterns such as `logs/*.log`, as a shell does.
 
+use super::names::is_data;
 use super::plan::unreadable;
 use glob::{MatchOptions, Pattern, PatternError};
 use std::fs;
@@ -28,7 +29,11 @@ pub(super) fn find_matches(pattern: &Path) -> Result<Vec<PathBuf>> {
             "invalid pattern '{pattern}': {why}; write [*] for a character that is not a wildcard"
         ))
     };
-    let text = pattern.to_str().ok_or_else(|| invalid(&"it is not UTF-8"))?;
+
+    // A folder that exists is no pattern either.
+    let root = pattern.ancestors().find(|folder| folder.is_dir()).unwrap_or(Path::new(""));
+    let below = pattern.strip_prefix(root).unwrap_or(pattern);
+    let text = below.to_str().ok_or_else(|| invalid(&"it is not UTF-8"))?;
 
     let mut found = Vec::new();
     for text in expand_braces(text) {
@@ -39,11 +44,11 @@ pub(super) fn find_matches(pattern: &Path) -> Result<Vec<PathBuf>> {
             .collect::<Result<Vec<Segment>, _>>()
             .map_err(|error| invalid(&error))?;
 
-        let root = if text.starts_with('/') { "/" } else { "" };
+        let root = if text.starts_with('/') && root == "" { Path::new("/") } else { root };
         let before = found.len();
-        walk(Path::new(root), &segments, &mut found)?;
+        walk(root, &segments, &mut found)?;
         let mut matches = found.split_off(before);
-        matches.retain(|path| !is_metadata(path, &text));
+        matches.retain(|path| !is_metadata(path.strip_prefix(root).unwrap_or(path), &text));
         found.append(&mut matches);
     }
     Ok(found)
@@ -117,17 +122,17 @@ fn list(folder: &Path) -> Result<Vec<String>> {
     Ok(names)
 }
 
-/// Returns `true` if a name in the path begins with `_`, and the pattern doesn't ask for that. Such names mark metadata.
-fn is_metadata(path: &Path, pattern: &str) -> bool {
+/// Returns `true` if a name in the path is not that of data, and the pattern doesn't ask for such names.
+pub(super) fn is_metadata(path: &Path, pattern: &str) -> bool {
     let is_wanted = |name: &str| {
         pattern
             .split('/')
-            .filter(|segment| segment.starts_with('_'))
+            .filter(|segment| !is_data(segment.as_ref()))
             .any(|segment| Pattern::new(segment).is_ok_and(|segment| segment.matches(name)))
     };
     path.iter()
         .filter_map(|name| name.to_str())
-        .any(|name| name.starts_with('_') && !is_wanted(name))
+        .any(|name| !is_data(name.as_ref()) && !is_wanted(name))
 }
 
 /// Returns the patterns that `{a,b}` stands for.

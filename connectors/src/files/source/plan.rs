@@ -1,7 +1,7 @@
 //! Lists files and divides them into splits.
 
-use super::objects::{Version, expect_local, is_object};
-use super::pattern;
+use super::names::is_data;
+use super::objects::{Version, is_object};
 use super::read_options::ReadOptions;
 use super::source_file::SourceFile;
 use super::text::form::Form;
@@ -9,18 +9,14 @@ use super::text::line_end::LineEnd;
 use crate::files::identity::Identity;
 use crate::files::read_positions::ReadPosition;
 use crate::format::compression::Compression;
-use crate::kit::advice::ENCODING;
-use std::collections::{BTreeSet, HashMap, HashSet};
-use std::ffi::OsStr;
+use crate::kit::advice::{ENCODING, SKIP_FILE, TRUST_FILE};
+use std::collections::{BTreeSet, HashSet};
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 use std::{fmt, fs, io};
-use tidegate_engine::checkpoint::StateParameters;
 use tidegate_engine::error::{Error, Result};
-use tidegate_engine::location::without_file_scheme;
 
 /// A file, or a range of one, that one subtask reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,120 +101,6 @@ impl fmt::Display for Split {
     }
 }
 
-/// The files and folders that a source was given.
-#[derive(Clone, Debug)]
-pub(crate) struct Inputs {
-    pub(crate) paths: Vec<PathBuf>,
-    /// `true` if nested folders are read, too.
-    pub(crate) recursive: bool,
-}
-
-impl Inputs {
-    pub(crate) fn new(paths: Vec<PathBuf>) -> Self {
-        Inputs { paths: paths.into_iter().map(without_file_scheme).collect(), recursive: true }
-    }
-
-    /// Returns `true` if the files are in buckets.
-    pub(crate) fn are_objects(&self) -> bool {
-        self.paths.iter().any(|path| is_object(path))
-    }
-
-    /// Returns the default interval at which followed files are listed. Buckets charge for each request.
-    pub(crate) fn poll_interval(&self) -> Duration {
-        Duration::from_millis(if self.are_objects() { 10_000 } else { 200 })
-    }
-
-    /// Calls `visit` with a split for each present file.
-    pub(crate) fn each_file(
-        &self,
-        is_followed: bool,
-        visit: &mut (dyn FnMut(Split) + Send),
-    ) -> Result {
-        #[cfg(feature = "s3")]
-        if self.paths.iter().all(|path| is_object(path)) {
-            return self
-                .paths
-                .iter()
-                .try_for_each(|path| super::objects::find(path, self.recursive, visit));
-        }
-
-        self.list(is_followed)?.into_iter().for_each(|path| visit(Split::new(path, None)));
-        Ok(())
-    }
-
-    /// Returns a split for each present file. Fails if there is none, unless files are followed.
-    pub(crate) fn files(&self, is_followed: bool) -> Result<Vec<Split>> {
-        let mut files = Vec::new();
-        let mut paths = HashSet::new();
-        self.each_file(is_followed, &mut |file| {
-            files.extend(paths.insert(file.path.clone()).then_some(file))
-        })?;
-        if is_followed || !files.is_empty() {
-            return Ok(files);
-        }
-
-        let names: Vec<_> = self.paths.iter().map(|path| path.display().to_string()).collect();
-        Err(Error::user(match names.as_slice() {
-            [] => "no path was given; name a file or a folder to read".to_owned(),
-            names => format!("no files found in {}; check the path", names.join(", ")),
-        }))
-    }
-
-    /// Returns the local files, each once; those of a folder are in the order of their paths. Fails if a pattern has no
-    /// match, unless files are followed.
-    pub(crate) fn list(&self, is_followed: bool) -> Result<Vec<Arc<Path>>> {
-        let mut paths = Vec::new();
-        for path in &self.paths {
-            expect_local(path)?;
-            if !pattern::is_pattern(path) {
-                paths.push(path.clone());
-                continue;
-            }
-
-            let mut found = pattern::find_matches(path)?;
-            if found.is_empty() && !is_followed {
-                return Err(Error::user(format_args!(
-                    "no file matches '{}'; check the path and the pattern",
-                    path.display()
-                )));
-            }
-            paths.append(&mut found);
-        }
-
-        let mut files = Vec::new();
-        for path in &paths {
-            let meta = fs::metadata(path).map_err(|error| unreadable(path, &error))?;
-            if meta.is_dir() {
-                files.append(&mut list_folder(path, self.recursive)?);
-            } else {
-                files.push(path.as_path().into());
-            }
-        }
-
-        Ok(remove_repetitions(files))
-    }
-
-    /// Returns the parameters of a source that knows its files by name. If it follows them, it finds those of new inputs.
-    pub(crate) fn parameters_by_name(&self, kind: &str, is_followed: bool) -> StateParameters {
-        let files = StateParameters::of_kind(kind);
-        if is_followed {
-            files.fixed("mode", "following")
-        } else {
-            files.fixed("mode", "reading once").and(self.parameters())
-        }
-    }
-
-    /// Returns the parameters of a source that reads these inputs once. Its checkpoints list only the files that are left, so
-    /// it would never read other ones.
-    pub(crate) fn parameters(&self) -> StateParameters {
-        let paths: BTreeSet<String> = self.paths.iter().map(|path| path_parameter(path)).collect();
-
-        StateParameters::default()
-            .fixed("input", Vec::from_iter(paths).join(", "))
-            .fixed("recursion into folders", self.recursive)
-    }
-}
-
 /// Returns a path as the value of a parameter, which is the same for `out`, `out/` and `./out`. It stays relative, as
 /// another machine may have another working folder.
 pub(crate) fn path_parameter(path: &Path) -> String {
@@ -231,50 +113,6 @@ pub(crate) fn path_parameter(path: &Path) -> String {
         .collect::<PathBuf>()
         .display()
         .to_string()
-}
-
-/// Keeps one path of each file that is listed several times: by links, by hard links, or because its path or folder was
-/// given twice.
-fn remove_repetitions(files: Vec<Arc<Path>>) -> Vec<Arc<Path>> {
-    let mut kept: Vec<Option<Arc<Path>>> = Vec::new();
-    let mut by_inode = HashMap::new();
-    for path in files {
-        // The error is reported when the file is opened.
-        let Ok(meta) = fs::metadata(&path) else {
-            kept.push(Some(path));
-            continue;
-        };
-
-        let nth = by_inode.entry((meta.dev(), meta.ino())).or_insert(kept.len());
-        let other = kept.get(*nth).cloned().flatten();
-        let Some(other) = other.filter(|other| is_same_file(other, &path, meta.nlink())) else {
-            kept.push(Some(path));
-            continue;
-        };
-
-        // Positions in messages and checkpoints name the file itself: a link may name another file tomorrow.
-        let (read, left_out) = if other.is_symlink() && !path.is_symlink() {
-            kept[*nth] = None;
-            *nth = kept.len();
-            kept.push(Some(path.clone()));
-            (path, other)
-        } else {
-            (other, path)
-        };
-        if read != left_out {
-            let file = read.display();
-            let link = left_out.display();
-            tracing::info!("reading {file} once, although {link} is the same file");
-        }
-    }
-
-    kept.into_iter().flatten().collect()
-}
-
-/// Returns `true` if two paths with the same inode name the same file.
-fn is_same_file(path: &Path, other: &Path, links: u64) -> bool {
-    // Some network file systems give several files the same inode. Such files have one link and separate paths.
-    links > 1 || fs::canonicalize(path).ok() == fs::canonicalize(other).ok()
 }
 
 /// Returns the data files in a folder, in the order of their paths.
@@ -332,12 +170,6 @@ fn list_entries(
     Ok(())
 }
 
-/// Returns `false` for names that begin with `.` or `_`. Hadoop, Spark and Flink use them for metadata, such as
-/// `_SUCCESS`, and for files that are still being written.
-pub(crate) fn is_data(name: &OsStr) -> bool {
-    !matches!(name.as_encoded_bytes().first(), Some(b'.' | b'_'))
-}
-
 /// Returns a split for each file, or for each `range` bytes of a large plain file.
 pub(crate) fn split(
     files: Vec<Split>,
@@ -372,9 +204,9 @@ fn is_splittable(file: &Split, options: ReadOptions) -> Result<bool> {
 pub(crate) fn unreadable(path: &Path, error: &io::Error) -> Error {
     let hint = match (error.kind(), std::env::current_dir()) {
         (ErrorKind::NotFound, _) if is_object(path) => {
-            "; put back the object that the job has found, or start without the checkpoint"
-                .to_owned()
+            format!("; put back the same bytes and {TRUST_FILE}, or {SKIP_FILE}")
         }
+        (ErrorKind::PermissionDenied, _) if is_object(path) => format!(", or {SKIP_FILE}"),
         _ if is_object(path) => String::new(),
         (ErrorKind::NotFound, Ok(folder)) if path.is_relative() => {
             format!("; check the path, which is relative to {}", folder.display())
@@ -396,8 +228,7 @@ pub(crate) fn missing(split: &Split, error: &io::Error) -> Error {
     };
 
     Error::external(format_args!(
-        "{} is gone, and the job resumes from a checkpoint that has read {} bytes of it; put it back, or \
-         start without the checkpoint",
+        "{} is gone, and the job resumes from a checkpoint that has read {} bytes of it; put it back, or {SKIP_FILE}",
         split.path.display(),
         at.offset
     ))

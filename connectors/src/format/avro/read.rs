@@ -14,7 +14,7 @@ use crate::mapping::misfit::{Misfit, Result};
 use crate::mapping::names::FieldNames;
 use crate::mapping::numbers::{self, Scale, visit_float, visit_integer, visit_narrow};
 use crate::mapping::short_text::ShortText;
-use crate::mapping::times::{check_millis, is_timestamp, parse_millis};
+use crate::mapping::times::{check_millis, fitted_to, is_timestamp, parse_millis};
 use parts::{Branch, Fields, Items};
 use serde::de::value::{SeqDeserializer, StrDeserializer};
 use serde::de::{Deserialize, DeserializeOwned, Deserializer, Visitor};
@@ -30,6 +30,7 @@ pub(super) fn take<'a, T: DeserializeOwned>(schema: &'a Schema, bytes: &mut &'a 
             scale: Scale::Plain,
             buffered: schema.has_other_units.then(BufferedNumbers::default),
             must_repeat: false,
+            prefers_text: false,
         };
         let record = T::deserialize(Datum::new(&mut reader, schema.root())?);
 
@@ -59,6 +60,8 @@ struct Reader<'a> {
     buffered: Option<BufferedNumbers>,
     /// `true` if an enum has turned out to be one of [`Node::plain_enums`], which happens once for each.
     must_repeat: bool,
+    /// `true` inside of a value that becomes text. A bare number would lose the unit of a time there.
+    prefers_text: bool,
 }
 
 /// The next value. Its node is never a union.
@@ -139,6 +142,10 @@ impl<'r, 'a> Datum<'r, 'a> {
 
     /// Visits an `int` or a `long` for a type that serde doesn't name.
     fn any_integer<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value> {
+        if self.reader.prefers_text && matches!(self.node.logical, Logical::Time(_)) {
+            return self.converted_text(visitor);
+        }
+
         let number = self.reader.input.long()?;
         if let Some(buffered) = &mut self.reader.buffered {
             buffered.note::<V, <Self as Deserializer<'a>>::Error>(number, || {
@@ -164,19 +171,24 @@ impl<'r, 'a> Datum<'r, 'a> {
     #[inline(always)]
     fn text<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value> {
         match self.node.kind {
-            Kind::String => visitor.visit_borrowed_str(self.reader.input.text()?),
+            Kind::String => {
+                visitor.visit_borrowed_str(fitted_to::<V::Value>(self.reader.input.text()?))
+            }
             _ => self.converted_text(visitor),
         }
     }
 
     fn converted_text<V: Visitor<'a>>(mut self, visitor: V) -> Result<V::Value> {
         let text = match self.node.logical {
-            Logical::Time(time) => {
-                time.time_of(self.reader.input.long()?).text_for::<V::Value>()?
-            }
+            Logical::Time(time) => time.text_of::<V::Value>(self.reader.input.long()?)?,
             Logical::Decimal(decimal) => ShortText::new(self.decimal(decimal)?),
             Logical::Uuid => ShortText::new(uuid::Uuid::from_bytes(self.reader.input.array()?)),
-            Logical::None => return self.binary(visitor),
+            Logical::None => {
+                let outer = std::mem::replace(&mut self.reader.prefers_text, true);
+                let value = Datum { reader: &mut *self.reader, ..self }.binary(visitor);
+                self.reader.prefers_text = outer;
+                return value;
+            }
         };
 
         self.spend(text.len())?;

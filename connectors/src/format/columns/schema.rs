@@ -2,7 +2,7 @@
 
 use crate::mapping::short_name;
 use arrow_schema::TimeUnit::{Microsecond, Millisecond};
-use arrow_schema::{DataType, Field, Fields};
+use arrow_schema::{DataType, Field, FieldRef, Fields};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tidegate_engine::checkpoint::schema::{FieldType, Shape};
@@ -24,6 +24,27 @@ pub fn columns_of<T: Serialize + DeserializeOwned>() -> Result<Fields> {
             "could not find the columns of {}: {reason}; map the records to a struct with fields of fixed types",
             short_name::<T>()
         ))
+    })
+}
+
+/// Returns the fields of a struct, the item of a list, or the entry of a map.
+pub(crate) fn parts_of(data_type: &DataType) -> &[FieldRef] {
+    match data_type {
+        DataType::Struct(fields) => fields,
+        DataType::List(part) | DataType::Map(part, _) => std::slice::from_ref(part),
+        _ => &[],
+    }
+}
+
+/// Returns a column in which each of those parts is replaced.
+pub(crate) fn with_parts(column: &Field, mut replace: impl FnMut(&Field) -> Field) -> Field {
+    column.clone().with_data_type(match column.data_type() {
+        DataType::Struct(fields) => {
+            DataType::Struct(fields.iter().map(|field| replace(field)).collect())
+        }
+        DataType::List(item) => DataType::List(replace(item).into()),
+        DataType::Map(entry, is_sorted) => DataType::Map(replace(entry).into(), *is_sorted),
+        other => other.clone(),
     })
 }
 

@@ -1,26 +1,27 @@
 //! Turns values of Arrow into trees, so that names, times and decimals follow the same rules as in all other formats.
 
+use super::meaning::Meaning;
 use crate::mapping::decimal::Decimal;
-use crate::mapping::times::TimeType;
+use crate::mapping::times::{DAY, Form, MICRO, MILLI, NANO, SECOND, TimeType};
 use crate::mapping::tree::Tree;
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Decimal128Type, Decimal256Type, Float16Type, Float32Type, Float64Type};
 use arrow_array::{Array, StructArray, downcast_integer_array, downcast_temporal_array};
-use arrow_schema::DataType;
-use arrow_schema::TimeUnit::{Microsecond, Millisecond, Nanosecond};
+use arrow_schema::{DataType, TimeUnit};
 use std::ops::Range;
 
 /// Returns the names and the values of a row.
-pub(crate) fn entries_at(
-    rows: &StructArray,
+pub(crate) fn entries_at<'a>(
+    rows: &'a StructArray,
+    meaning: &Meaning,
     row: usize,
-) -> impl Iterator<Item = (Tree<'_>, Tree<'_>)> {
-    rows.fields().iter().zip(rows.columns()).map(move |(field, values)| {
-        (Tree::Text(field.name().into()), tree_at(values.as_ref(), row))
+) -> impl Iterator<Item = (Tree<'a>, Tree<'a>)> {
+    rows.fields().iter().zip(rows.columns()).enumerate().map(move |(position, (field, values))| {
+        (Tree::Text(field.name().into()), tree_at(values.as_ref(), meaning.part(position), row))
     })
 }
 
-fn tree_at(values: &dyn Array, row: usize) -> Tree<'_> {
+fn tree_at<'a>(values: &'a dyn Array, meaning: &Meaning, row: usize) -> Tree<'a> {
     if values.is_null(row) {
         return Tree::Null;
     }
@@ -32,10 +33,8 @@ fn tree_at(values: &dyn Array, row: usize) -> Tree<'_> {
         DataType::Float32 => Tree::Float(values.as_primitive::<Float32Type>().value(row)),
         DataType::Float64 => Tree::Double(values.as_primitive::<Float64Type>().value(row)),
         DataType::Utf8 => Tree::Text(values.as_string::<i32>().value(row).into()),
-        DataType::Binary => Tree::Bytes(values.as_binary::<i32>().value(row).into()),
-        DataType::FixedSizeBinary(_) => {
-            Tree::Bytes(values.as_fixed_size_binary().value(row).into())
-        }
+        DataType::Binary => bytes(values.as_binary::<i32>().value(row), meaning),
+        DataType::FixedSizeBinary(_) => bytes(values.as_fixed_size_binary().value(row), meaning),
         DataType::Decimal128(_, scale) => {
             decimal(&values.as_primitive::<Decimal128Type>().value(row).to_be_bytes(), *scale)
         }
@@ -44,35 +43,27 @@ fn tree_at(values: &dyn Array, row: usize) -> Tree<'_> {
         }
         DataType::List(_) => {
             let lists = values.as_list::<i32>();
-            Tree::List(
-                items(lists.offsets(), row).map(|item| tree_at(lists.values(), item)).collect(),
-            )
+            let item_at = |item| tree_at(lists.values(), meaning.part(0), item);
+            Tree::List(items(lists.offsets(), row).map(item_at).collect())
         }
         DataType::Map(..) => {
             let maps = values.as_map();
-            Tree::Map(
-                items(maps.offsets(), row)
-                    .map(|item| (tree_at(maps.keys(), item), tree_at(maps.values(), item)))
-                    .collect(),
-            )
+            let [key, value] = [0, 1].map(|position| meaning.part(0).part(position));
+            let entry_at =
+                |item| (tree_at(maps.keys(), key, item), tree_at(maps.values(), value, item));
+            Tree::Map(items(maps.offsets(), row).map(entry_at).collect())
         }
-        DataType::Struct(_) if is_tuple(values.as_struct()) => {
-            Tree::List(entries_at(values.as_struct(), row).map(|(_, value)| value).collect())
-        }
-        DataType::Struct(_) => Tree::Map(entries_at(values.as_struct(), row).collect()),
-        other => number_at(values, row)
+        DataType::Struct(_) => Tree::Map(entries_at(values.as_struct(), meaning, row).collect()),
+        other => number_at(values, meaning, row)
             .unwrap_or_else(|| Tree::Invalid(format!("its type {other} is not supported"))),
     }
 }
 
-/// Returns `true` if the fields are named by their positions, as our sinks write tuples.
-pub(crate) fn is_tuple(rows: &StructArray) -> bool {
-    rows.num_columns() > 0
-        && rows
-            .fields()
-            .iter()
-            .enumerate()
-            .all(|(position, field)| field.name().parse() == Ok(position))
+fn bytes<'a>(bytes: &'a [u8], meaning: &Meaning) -> Tree<'a> {
+    match meaning {
+        Meaning::Spelled(spelling) => Tree::Spelled(*spelling, bytes.into()),
+        _ => Tree::Bytes(bytes.into()),
+    }
 }
 
 fn items(offsets: &[i32], row: usize) -> Range<usize> {
@@ -84,27 +75,30 @@ fn decimal(digits: &[u8], scale: i8) -> Tree<'static> {
         .map_or_else(|misfit| Tree::Invalid(misfit.to_string()), Tree::Decimal)
 }
 
-fn number_at(values: &dyn Array, row: usize) -> Option<Tree<'static>> {
-    let Some(time) = time_type(values.data_type()) else {
-        return downcast_integer_array!(values => Some(Tree::Integer(values.value(row).into())), _ => None);
+fn number_at(values: &dyn Array, meaning: &Meaning, row: usize) -> Option<Tree<'static>> {
+    let (form, unit) = match values.data_type() {
+        DataType::Date32 => (Form::Date, DAY),
+        DataType::Time32(unit) | DataType::Time64(unit) => (Form::TimeOfDay, nanos_of(*unit)),
+        DataType::Timestamp(unit, Some(_)) => (Form::Instant, nanos_of(*unit)),
+        // Like Debezium, pandas and DuckDB write no zone for times that most users mean as UTC.
+        DataType::Timestamp(unit, None) => (Form::LocalOrUtc, nanos_of(*unit)),
+        _ => {
+            return downcast_integer_array!(values => Some(Tree::Integer(values.value(row).into())), _ => None);
+        }
     };
+
     let count = downcast_temporal_array!(values => i128::from(values.value(row)), _ => return None);
-    Some(Tree::Count(time, count as i64))
+    Some(match meaning.corrected(count as i64, unit) {
+        Ok(count) => Tree::Count(TimeType::new(form, unit), count),
+        Err(reason) => Tree::Invalid(reason.to_owned()),
+    })
 }
 
-fn time_type(data_type: &DataType) -> Option<TimeType> {
-    TimeType::named(match data_type {
-        DataType::Date32 => "date",
-        DataType::Time32(Millisecond) => "time-millis",
-        DataType::Time64(Microsecond) => "time-micros",
-        DataType::Time64(Nanosecond) => "time-nanos",
-        DataType::Timestamp(Millisecond, Some(_)) => "timestamp-millis",
-        DataType::Timestamp(Microsecond, Some(_)) => "timestamp-micros",
-        DataType::Timestamp(Nanosecond, Some(_)) => "timestamp-nanos",
-        // Like Debezium, pandas and DuckDB write no zone for times that most users mean as UTC.
-        DataType::Timestamp(Millisecond, None) => "io.debezium.time.Timestamp",
-        DataType::Timestamp(Microsecond, None) => "io.debezium.time.MicroTimestamp",
-        DataType::Timestamp(Nanosecond, None) => "io.debezium.time.NanoTimestamp",
-        _ => return None,
-    })
+fn nanos_of(unit: TimeUnit) -> i64 {
+    match unit {
+        TimeUnit::Second => SECOND,
+        TimeUnit::Millisecond => MILLI,
+        TimeUnit::Microsecond => MICRO,
+        TimeUnit::Nanosecond => NANO,
+    }
 }

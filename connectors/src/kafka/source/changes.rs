@@ -1,11 +1,19 @@
 //! Reads the changes of a table: from Debezium's topics, and from compacted ones.
 
+mod envelope;
+mod placeholder;
+#[cfg(test)]
+#[cfg(feature = "avro")]
+mod tests;
+
 use super::formats::{KeyValue, decode_now};
 use super::{ConsumerRecord, Deserializer, KafkaSource, KafkaSourceBuilder};
 #[cfg(feature = "avro")]
 use crate::format::{Avro, SchemaRegistry};
 use crate::format::{ConnectJson, Decoded, Decoder};
 use crate::mapping::key::Key;
+use envelope::{Envelope, NOTICE};
+use placeholder::Placeholders;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -13,15 +21,6 @@ use tidegate_engine::build::OpenContext;
 use tidegate_engine::change::Change;
 use tidegate_engine::error::Result;
 use tidegate_engine::time::Timestamp;
-
-/// The JSON of what Debezium sends for a long value that an update hasn't changed: as text, in Base64, as the start of bytes or
-/// of an array of integers, and in an array of UUIDs.
-const PLACEHOLDERS: [&str; 4] = [
-    r#""__debezium_unavailable_value"#,
-    r#""X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==""#,
-    "[95,95,100,101,98,101,122,105,117,109,95,117,110,97,118,97,",
-    r#"["b68a35a7-17ad-35b3-af2a-ae46edb4545a"]"#,
-];
 
 impl KafkaSource {
     /// Reads Debezium's messages in JSON, with or without their schemas.
@@ -84,26 +83,12 @@ impl<K: Decoder, V: Decoder> Deserializer for Compacted<K, V> {
     }
 }
 
-/// The value of a message. Its `before` is ignored: unless the database logs old rows, Debezium makes up zeros for it.
-#[derive(Deserialize)]
-struct Envelope<T> {
-    op: char,
-    after: Option<T>,
-    /// Flink and our own SQL write none.
-    source: Option<Origin>,
-}
-
-/// The rows in such a message without a source. Both are whole.
+/// The rows in a message without a source. Both are whole.
 #[derive(Deserialize)]
 struct Rows<'a> {
     #[serde(borrow)]
     before: Option<&'a RawValue>,
     after: Option<&'a RawValue>,
-}
-
-#[derive(Deserialize)]
-struct Origin {
-    ts_ms: Option<i64>,
 }
 
 #[derive(Clone)]
@@ -112,7 +97,7 @@ struct Debezium<K, V> {
     changed_at: Option<Timestamp>,
     /// `true` if the last envelope had a source.
     is_from_debezium: bool,
-    json: Vec<u8>,
+    placeholders: Placeholders,
 }
 
 impl<K: Decoder, V: Decoder> Debezium<K, V> {
@@ -121,24 +106,28 @@ impl<K: Decoder, V: Decoder> Debezium<K, V> {
             parts: KeyValue::new(key, value),
             changed_at: None,
             is_from_debezium: true,
-            json: Vec::new(),
+            placeholders: Placeholders::default(),
         }
     }
 
     /// Returns the new row of a change; `None` for a deletion.
-    fn open_envelope<T: Serialize>(&mut self, envelope: Envelope<T>) -> Decoded<Option<T>> {
+    fn open_envelope<T: Serialize + DeserializeOwned>(
+        &mut self,
+        envelope: Envelope<T>,
+        message: &[u8],
+    ) -> Decoded<Option<T>> {
         self.is_from_debezium = envelope.source.is_some();
         let changed_at = envelope.source.and_then(|source| source.ts_ms).map(Timestamp);
         // The largest time would mean the end of the input.
         self.changed_at = changed_at.filter(|at| *at < Timestamp::MAX);
 
         let reason = match (envelope.op, envelope.after) {
-            ('u' | 'c', Some(row)) if self.has_placeholder(&row) => {
+            ('u' | 'c', Some(row)) if self.placeholders.are_in(&row, message) => {
                 "it lacks a long value that has not changed; set the table's REPLICA IDENTITY to FULL"
             }
             ('r' | 'c' | 'u', Some(row)) => return Decoded::Record(Some(row)),
             ('d', _) => return Decoded::Record(None),
-            ('m', _) => return Decoded::Skip,
+            (NOTICE, _) => return Decoded::Skip,
             ('t', _) => "the table was truncated, and the deleted keys are unknown",
             _ => "expected the op 'd', or 'r', 'c' or 'u' with a row in 'after'",
         };
@@ -156,22 +145,12 @@ impl<K: Decoder, V: Decoder> Debezium<K, V> {
         }
         self.parts.decode_key(record)
     }
-
-    /// Searches the row instead of the message, because columns that the type omits don't matter.
-    fn has_placeholder(&mut self, row: &impl Serialize) -> bool {
-        self.json.clear();
-        // If a field has no JSON, the fields before it are still searched.
-        let _ = serde_json::to_writer(&mut self.json, row);
-
-        let json = str::from_utf8(&self.json).unwrap_or_default();
-        PLACEHOLDERS.iter().any(|placeholder| json.contains(placeholder))
-    }
 }
 
 impl<K, T, Keys, Values> Deserializer for Debezium<Keys, Values>
 where
     K: 'static,
-    T: Serialize + 'static,
+    T: Serialize + DeserializeOwned + 'static,
     Keys: Decoder<Item = Key<K>>,
     Values: Decoder<Item = Envelope<T>>,
 {
@@ -192,8 +171,10 @@ where
     fn decode_record(&mut self, record: &ConsumerRecord<'_>) -> Decoded<Self::Item> {
         // The value comes first, because messages that are no changes have other keys. A tombstone only repeats a deletion.
         let value = self.parts.decode_value(record);
-        let after = value
-            .and_then(|value| value.map_or(Decoded::Skip, |envelope| self.open_envelope(envelope)));
+        let message = record.value().unwrap_or_default();
+        let after = value.and_then(|value| {
+            value.map_or(Decoded::Skip, |envelope| self.open_envelope(envelope, message))
+        });
         after.and_then(|after| {
             self.decode_key(record).map(|Key(key)| Change { key, before: None, after })
         })

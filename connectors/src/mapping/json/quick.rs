@@ -5,6 +5,7 @@
 
 use super::cursor::{Cursor, Integer, Text};
 use crate::mapping::forward;
+use crate::mapping::times::fitted_to;
 use crate::mapping::watch::Notes;
 use serde::de::value::BorrowedStrDeserializer;
 use serde::de::{
@@ -118,7 +119,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     #[inline]
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         match self.cursor.text() {
-            Some(Text::Plain(text)) => visitor.visit_borrowed_str(text),
+            Some(Text::Plain(text)) => visitor.visit_borrowed_str(fitted_to::<V::Value>(text)),
             Some(Text::Escaped(plain)) => visitor.visit_str(self.unescape(plain)?),
             None => Err(self.give_up()),
         }

@@ -4,12 +4,13 @@ mod parts;
 
 use super::renames::{self, Renames};
 use super::{JSON_MARK, Tree};
+use crate::kit::late_type::TIME_NAME;
 use crate::mapping::budget::{Budget, MAP_BYTES};
 use crate::mapping::forward;
 use crate::mapping::misfit::{Misfit, Result};
-use crate::mapping::names::{FieldNames, warn_once, warning};
+use crate::mapping::names::{FieldNames, are_positions, warn_once, warning};
 use crate::mapping::numbers::{self, Scale, visit_float, visit_integer, without_zero_fraction};
-use crate::mapping::times::{check_millis, is_timestamp, parse_millis};
+use crate::mapping::times::{check_millis, fitted_to, is_timestamp, parse_millis};
 use parts::{Entries, Items, Variant};
 use serde::de::value::SeqDeserializer;
 use serde::de::{Deserialize, DeserializeOwned, Deserializer, Visitor};
@@ -25,7 +26,13 @@ impl Tree<'_> {
             budget: Budget::default(),
             buffered: RefCell::default(),
         };
-        T::deserialize(Reader { tree: self, context: &context, scale: Scale::Plain, is_key: false })
+        T::deserialize(Reader {
+            tree: self,
+            context: &context,
+            scale: Scale::Plain,
+            is_key: false,
+            prefers_text: false,
+        })
     }
 }
 
@@ -44,6 +51,8 @@ struct Reader<'t> {
     scale: Scale,
     /// `true` for the key of a map, which converts between text and numbers.
     is_key: bool,
+    /// `true` inside of a value that becomes text. A bare number would lose the unit of a time there, and JSON has no `NaN`.
+    prefers_text: bool,
 }
 
 impl<'t> Reader<'t> {
@@ -137,10 +146,19 @@ impl<'t> Reader<'t> {
         visit_float(number, visitor)
     }
 
+    fn any_float<V: Visitor<'t>>(self, number: f64, visitor: V) -> Result<V::Value> {
+        if self.prefers_text && !number.is_finite() {
+            return visitor.visit_str(&number.to_string().replace("inf", "Infinity"));
+        }
+        visit_float(number, visitor)
+    }
+
     fn text<V: Visitor<'t>>(self, visitor: V) -> Result<V::Value> {
         match self.single().tree {
-            Tree::Count(time, number) => {
-                visitor.visit_str(&time.time_of(*number).text_for::<V::Value>()?)
+            Tree::Text(text) => visitor.visit_borrowed_str(fitted_to::<V::Value>(text)),
+            Tree::Count(time, number) => visitor.visit_str(&time.text_of::<V::Value>(*number)?),
+            Tree::List(_) | Tree::Map(_) => {
+                Reader { prefers_text: true, ..self.single() }.deserialize_any(visitor)
             }
             Tree::Bytes(bytes) => visitor.visit_borrowed_bytes(bytes),
             key @ (Tree::Integer(_) | Tree::Bool(_)) if self.is_key => {
@@ -150,17 +168,31 @@ impl<'t> Reader<'t> {
         }
     }
 
+    fn bytes<V: Visitor<'t>>(self, visitor: V) -> Result<V::Value> {
+        match self.tree {
+            Tree::Spelled(_, bytes) => visitor.visit_borrowed_bytes(bytes),
+            _ => self.text(visitor),
+        }
+    }
+
     fn sequence<V: Visitor<'t>>(self, visitor: V) -> Result<V::Value> {
         match self.single().tree {
-            Tree::Bytes(bytes) => {
+            Tree::Map(entries) if is_tuple(entries) => {
+                self.list(entries.iter().map(|(_, value)| value), visitor)
+            }
+            Tree::Bytes(bytes) | Tree::Spelled(_, bytes) => {
                 SeqDeserializer::new(bytes.iter().copied()).deserialize_any(visitor)
             }
             _ => self.single().deserialize_any(visitor),
         }
     }
 
-    fn list<V: Visitor<'t>>(self, items: &'t [Tree<'t>], visitor: V) -> Result<V::Value> {
-        let mut items = Items { parent: self, rest: items.iter() };
+    fn list<V: Visitor<'t>>(
+        self,
+        items: impl ExactSizeIterator<Item = &'t Tree<'t>>,
+        visitor: V,
+    ) -> Result<V::Value> {
+        let mut items = Items { parent: self, rest: items };
         let value = visitor.visit_seq(&mut items)?;
         if items.rest.len() > 0 {
             return Err(Misfit::value("it has more items than the type"));
@@ -210,6 +242,10 @@ impl<'t> Reader<'t> {
     }
 }
 
+fn is_tuple(entries: &[(Tree<'_>, Tree<'_>)]) -> bool {
+    are_positions(entries.iter().map(|(key, _)| if let Tree::Text(name) = key { name } else { "" }))
+}
+
 impl<'t> Deserializer<'t> for Reader<'t> {
     type Error = Misfit;
 
@@ -220,12 +256,13 @@ impl<'t> Deserializer<'t> for Reader<'t> {
             Tree::Integer(number) | Tree::Unscaled(number, _) => {
                 self.plain_integer(*number, visitor)
             }
-            Tree::Float(number) => visit_float((*number).into(), visitor),
-            Tree::Double(number) => visit_float(*number, visitor),
+            Tree::Float(number) => self.any_float((*number).into(), visitor),
+            Tree::Double(number) => self.any_float(*number, visitor),
             Tree::Literal(text) => self.literal(text, visitor),
             Tree::Text(text) => visitor.visit_borrowed_str(text),
             Tree::Bytes(bytes) => self.context.budget.visit_bytes(bytes, visitor),
-            Tree::List(items) => self.list(items, visitor),
+            Tree::Spelled(spelling, bytes) => visitor.visit_str(&spelling.text_of(bytes)?),
+            Tree::List(items) => self.list(items.iter(), visitor),
             Tree::Map(entries) => {
                 self.context.budget.spend::<Misfit>(MAP_BYTES)?;
                 visitor.visit_map(Entries {
@@ -237,6 +274,7 @@ impl<'t> Deserializer<'t> for Reader<'t> {
                 })
             }
             Tree::Time(time) => visitor.visit_str(&time.text_for::<V::Value>()?),
+            Tree::Count(..) if self.prefers_text => self.text(visitor),
             Tree::Count(time, number) => {
                 self.context
                     .buffered
@@ -265,7 +303,8 @@ impl<'t> Deserializer<'t> for Reader<'t> {
     forward!('t, integer: deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64);
     forward!('t, integer: deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64);
     forward!('t, float: deserialize_f32 deserialize_f64);
-    forward!('t, text: deserialize_char deserialize_str deserialize_string deserialize_bytes deserialize_byte_buf);
+    forward!('t, text: deserialize_char deserialize_str deserialize_string);
+    forward!('t, bytes: deserialize_bytes deserialize_byte_buf);
     forward!('t, sequence: deserialize_seq);
     forward!('t, deserialize_any: deserialize_map deserialize_unit);
 
@@ -331,7 +370,7 @@ impl<'t> Deserializer<'t> for Reader<'t> {
         }
 
         let scale = Scale::of_newtype(name).unwrap_or(self.scale);
-        visitor.visit_newtype_struct(Reader { scale, ..self })
+        visitor.visit_newtype_struct(Reader { scale, prefers_text: name == TIME_NAME, ..self })
     }
 
     fn deserialize_tuple<V: Visitor<'t>>(self, _: usize, visitor: V) -> Result<V::Value> {
@@ -367,7 +406,7 @@ impl<'t> Deserializer<'t> for Reader<'t> {
     ) -> Result<V::Value> {
         let (name, content) = match self.single().tree {
             Tree::Map(entries) if entries.len() == 1 => (&entries[0].0, &entries[0].1),
-            name @ Tree::Text(_) => (name, &Tree::Null),
+            name @ (Tree::Text(_) | Tree::Spelled(..)) => (name, &Tree::Null),
             position @ Tree::Integer(_) if !self.context.is_human_readable => {
                 (position, &Tree::Null)
             }

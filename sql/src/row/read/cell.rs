@@ -1,8 +1,8 @@
 //! Reads one value of a record, whichever form its format gives it.
 
-use super::{Fields, debezium_times};
+use super::{Fields, debezium_times, exact};
 use crate::row::cast::cast;
-use crate::row::layout::{Column, Notation, Rules, Typing, is_null_word};
+use crate::row::layout::{Column, Exactness, Notation, Rules, Typing, is_null_word};
 use crate::row::time::{self, DAY_MICROS};
 use crate::row::{Value, ValueResult, text, types};
 use arrow::datatypes::DataType;
@@ -12,11 +12,14 @@ use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visi
 use serde_json::value::RawValue;
 use std::fmt;
 use tidegate_connectors::format::text::Numbers;
-use tidegate_connectors::late_type::{FRACTION_NAME, STRUCT_NAME};
+use tidegate_connectors::late_type::{FRACTION_NAME, STRUCT_NAME, TIME_NAME};
 use tidegate_connectors::narrow;
 
 const INFERENCE_ADVICE: &str =
     "; the type comes from the first 5,000 rows, so declare the columns with CREATE TABLE";
+
+const SAMPLE_ADVICE: &str = "; without CREATE TABLE, the type comes from at most 100 files";
+const DECIMAL_ADVICE: &str = "; without schemas, Debezium needs decimal.handling.mode=string";
 
 /// Reads the value of one column.
 #[derive(Clone, Copy)]
@@ -30,9 +33,23 @@ impl Cell<'_> {
         match value {
             Ok(value) => Ok(value),
             Err(_) if self.rules.ignores_errors => Ok(Value::Null),
-            Err(reason) if self.is_inferred() => Err(E::custom(reason + INFERENCE_ADVICE)),
-            Err(reason) => Err(E::custom(reason)),
+            Err(reason) => Err(E::custom(reason + self.advice())),
         }
+    }
+
+    #[cold]
+    fn advice(self) -> &'static str {
+        let may_lack_schema = self.rules.is_from_debezium && self.rules.notation == Notation::Json;
+        match self.column.data_type {
+            _ if self.is_inferred() => INFERENCE_ADVICE,
+            _ if self.is_sampled() => SAMPLE_ADVICE,
+            DataType::Decimal128(..) if may_lack_schema => DECIMAL_ADVICE,
+            _ => "",
+        }
+    }
+
+    fn is_sampled(self) -> bool {
+        self.rules.exactness == Exactness::Sampled
     }
 
     fn is_inferred(self) -> bool {
@@ -72,6 +89,10 @@ impl Cell<'_> {
 
     fn of_integer(self, number: i64) -> ValueResult {
         let data_type = &self.column.data_type;
+        if self.is_sampled() {
+            exact::check_integer(number, data_type)?;
+        }
+
         let micros = match data_type {
             DataType::Int64 => return Ok(Value::Int(number)),
             time if time.is_temporal() && self.is_inferred() => None,
@@ -152,6 +173,15 @@ impl<'de> Visitor<'de> for Cell<'_> {
             }
             (DataType::Utf8, _) => input.deserialize_str(self),
             (time, _) if time.is_temporal() && self.rules.has_schema => input.deserialize_str(self),
+            // A message may bring its schema along, and the name of a folder has its own rules.
+            (time, _) if time.is_temporal() && is_json => {
+                input.deserialize_newtype_struct(TIME_NAME, self)
+            }
+            (DataType::Date32 | DataType::Timestamp(..), _)
+                if self.rules.exactness != Exactness::Rounding =>
+            {
+                input.deserialize_newtype_struct(TIME_NAME, self)
+            }
             // Base64 may look like a number, as in the hash of a store.
             (DataType::Binary, _) if is_json && !self.rules.has_schema => {
                 input.deserialize_str(self)
@@ -164,7 +194,10 @@ impl<'de> Visitor<'de> for Cell<'_> {
     }
 
     fn visit_newtype_struct<D: Deserializer<'de>>(self, input: D) -> Result<Value, D::Error> {
-        input.deserialize_str(self)
+        match self.rules.notation {
+            Notation::Json => input.deserialize_any(self),
+            _ => input.deserialize_str(self),
+        }
     }
 
     fn visit_none<E: Error>(self) -> Result<Value, E> {
@@ -201,6 +234,12 @@ impl<'de> Visitor<'de> for Cell<'_> {
             DataType::Float32 if narrow::<E>(number).is_err() => {
                 self.finish(Err(text::invalid(&format!("{number:e}"), &DataType::Float32)))
             }
+            DataType::Float32 if self.is_sampled() && !exact::is_single(number) => {
+                self.finish(Err(exact::too_fine(&format!("{number:?}"), &DataType::Float32)))
+            }
+            DataType::Decimal128(_, scale) if self.rules.exactness != Exactness::Rounding => {
+                self.visit_str(&exact::text_of_float(number, *scale))
+            }
             float if float.is_floating() => {
                 self.finish(cast(&number.into(), &DataType::Float64, float))
             }
@@ -213,11 +252,15 @@ impl<'de> Visitor<'de> for Cell<'_> {
         if is_csv && (text.is_empty() || self.rules.null_text.as_deref() == Some(text)) {
             return Ok(Value::Null);
         }
-        let infinity = || debezium_times::infinity(text).filter(|_| self.rules.is_from_debezium);
-        if let DataType::Timestamp(..) = self.column.data_type
-            && let Some(number) = text.parse().ok().or_else(infinity)
-        {
-            return self.visit_i64(number);
+        if let time @ DataType::Timestamp(..) = &self.column.data_type {
+            if let Ok(number) = text.parse() {
+                return self.visit_i64(number);
+            }
+            if self.rules.is_from_debezium
+                && let Some(micros) = debezium_times::infinity(text)
+            {
+                return Ok(time::value_at(micros, time));
+            }
         }
         if self.is_inferred() && self.would_cut(text) {
             return self.finish(Err(text::invalid(text, &self.column.data_type)));
@@ -226,7 +269,9 @@ impl<'de> Visitor<'de> for Cell<'_> {
         self.finish(if is_csv {
             self.of_csv(text)
         } else {
-            text::parse_field(text, &self.column.data_type)
+            text::parse_field(text, &self.column.data_type).and_then(|value| {
+                exact::check_text(text, self.column, self.rules.exactness).map(|()| value)
+            })
         })
     }
 

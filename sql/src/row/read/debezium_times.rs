@@ -5,23 +5,17 @@ use crate::row::text;
 use crate::row::time::{self, DAY_MICROS, DAY_MILLIS, SECOND_MICROS};
 use crate::row::types::FINE_TIMESTAMP;
 use arrow::datatypes::TimeUnit;
+use tidegate_connectors::infinity_of;
 
 /// The milliseconds of 317 years. As microseconds, they are only four months.
 const MOST_USUAL_MILLIS: u64 = 10_000_000_000_000;
 /// The nanoseconds of those four months.
 const LEAST_USUAL_NANOS: u64 = 1000 * MOST_USUAL_MILLIS;
 
-/// The numbers for PostgreSQL's `infinity` and `-infinity`. As nanoseconds, they are the ends of `i64`.
-const INFINITY: i64 = 9_223_372_036_825_200_000;
-const MINUS_INFINITY: i64 = -9_223_372_036_832_400_000;
-
 /// Converts a timestamp. `named_unit` is the one that the script names for columns with more than three digits.
 pub(super) fn timestamp(number: i64, column: &Column, named_unit: Option<TimeUnit>) -> i64 {
-    match number {
-        INFINITY | i64::MAX => return time::RANGE.end - SECOND_MICROS,
-        // The year 1, because databases know no year 0.
-        MINUS_INFINITY | i64::MIN => return time::RANGE.start + 366 * DAY_MICROS,
-        _ => {}
+    if let Some(micros) = infinity_of(number).and_then(infinity) {
+        return micros;
     }
 
     let as_millis = number.saturating_mul(1000);
@@ -102,11 +96,12 @@ pub(super) fn time_of_day(number: i64, column: &Column) -> Option<i64> {
     (0..DAY_MICROS).contains(&micros).then_some(micros)
 }
 
-/// Returns the number for an infinity of `timestamptz`, which Debezium sends as a word.
-pub(super) fn infinity(word: &str) -> Option<i64> {
-    match word {
-        "infinity" => Some(INFINITY),
-        "-infinity" => Some(MINUS_INFINITY),
-        _ => None,
+/// Returns the microseconds for an infinity of PostgreSQL, which Debezium sends as a word or with a year of nine digits.
+pub(super) fn infinity(text: &str) -> Option<i64> {
+    if text == "infinity" || text.starts_with("+292278994-") {
+        return Some(time::RANGE.end - SECOND_MICROS);
     }
+    // The year 1, because databases know no year 0.
+    (text == "-infinity" || text.starts_with("-292275055-"))
+        .then_some(time::RANGE.start + 366 * DAY_MICROS)
 }

@@ -197,6 +197,7 @@ impl Follower<'_> {
         let restored = self.follow.restored.newest.is_some();
         self.search.add_rotated(&mut found, !lost.is_empty(), restored);
 
+        found.retain(|path, _| !self.follow.inputs.skips(path));
         let arrivals = self.identify(found)?;
         let mut new_files = self.find_moved(arrivals, &lost)?;
 

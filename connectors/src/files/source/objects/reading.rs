@@ -35,8 +35,8 @@ impl Object {
         let began = Instant::now();
         let mut retries = 0;
         loop {
-            match self.bucket.fetch(&self.url, Some(range.clone()), self.version.etag.clone()).await
-            {
+            let Version { size, etag } = self.version.clone();
+            match self.bucket.fetch_range(&self.url, range.clone(), size, etag).await {
                 Ok(bytes) if bytes.len() as u64 != range.end - range.start => {
                     return Err(io::Error::other("the store has sent too few bytes"));
                 }

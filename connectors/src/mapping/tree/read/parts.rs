@@ -7,14 +7,13 @@ use serde::de::{
     Deserialize, DeserializeSeed, Deserializer, EnumAccess, Error, MapAccess, SeqAccess,
     VariantAccess, Visitor,
 };
-use std::slice;
 
-pub(super) struct Items<'t> {
+pub(super) struct Items<'t, I> {
     pub parent: Reader<'t>,
-    pub rest: slice::Iter<'t, Tree<'t>>,
+    pub rest: I,
 }
 
-impl<'t> SeqAccess<'t> for Items<'t> {
+impl<'t, I: Iterator<Item = &'t Tree<'t>>> SeqAccess<'t> for Items<'t, I> {
     type Error = Misfit;
 
     fn next_element_seed<S: DeserializeSeed<'t>>(&mut self, seed: S) -> Result<Option<S::Value>> {

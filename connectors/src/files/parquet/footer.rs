@@ -1,0 +1,128 @@
+//! The end of a Parquet file, which describes its columns.
+
+use super::chunks::Chunks;
+use crate::format::columns::meaning::Meaning;
+use crate::format::columns::schema::{parts_of, with_parts};
+use crate::mapping::tree::Spelling;
+use arrow_schema::{DataType, Field, FieldRef, Fields, Schema, TimeUnit};
+use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions};
+use parquet::basic::{ConvertedType, LogicalType, Type};
+use parquet::errors::Result;
+use parquet::file::metadata::{ColumnChunkMetaData, FileMetaData};
+use parquet::file::statistics::Statistics;
+use parquet::schema::types::ColumnDescriptor;
+
+pub(super) struct Footer {
+    pub arrow: ArrowReaderMetadata,
+    /// One for each column.
+    pub meanings: Vec<Meaning>,
+}
+
+impl Footer {
+    pub fn read(chunks: &Chunks) -> Result<Self> {
+        // The schema that Arrow's writers add would only bring more kinds of arrays for the same values.
+        let options = ArrowReaderOptions::new().with_skip_arrow_metadata(true);
+        let mut arrow = ArrowReaderMetadata::load(chunks, options.clone())?;
+
+        // Spark's old timestamps would become nanoseconds, which overflow silently after the year 2262.
+        let columns = with_leaves(arrow.schema().fields(), |leaf, _| {
+            let is_old = arrow.parquet_schema().column(leaf).physical_type() == Type::INT96;
+            is_old.then_some(DataType::Timestamp(TimeUnit::Microsecond, None))
+        });
+        if columns != *arrow.schema().fields() {
+            let options = options.with_schema(Schema::new(columns.clone()).into());
+            arrow = ArrowReaderMetadata::try_new(arrow.metadata().clone(), options)?;
+        }
+
+        let meanings = meanings_of(&columns, arrow.metadata().file_metadata(), &mut 0);
+        Ok(Footer { arrow, meanings })
+    }
+
+    /// Returns the columns with the types that a reader should ask for, if it has none of its own.
+    pub fn natural_columns(&self) -> Fields {
+        let groups = self.arrow.metadata().row_groups();
+        with_leaves(self.arrow.schema().fields(), |leaf, stored| match stored {
+            DataType::UInt64 if groups.iter().all(|group| fits_signed(group.column(leaf))) => {
+                Some(DataType::Int64)
+            }
+            DataType::UInt64 => Some(DataType::Decimal128(20, 0)),
+            _ => spelling_of(&self.arrow.parquet_schema().column(leaf)).map(|_| DataType::Utf8),
+        })
+    }
+}
+
+/// Replaces some of the types that have no parts. Parquet stores only these leaves, and numbers them in this order.
+fn with_leaves(columns: &Fields, replace: impl Fn(usize, &DataType) -> Option<DataType>) -> Fields {
+    fn visit(
+        column: &Field,
+        next: &mut usize,
+        replace: &impl Fn(usize, &DataType) -> Option<DataType>,
+    ) -> Field {
+        if column.data_type().is_nested() {
+            return with_parts(column, |part| visit(part, next, replace));
+        }
+
+        let replaced = replace(*next, column.data_type());
+        *next += 1;
+        replaced.into_iter().fold(column.clone(), Field::with_data_type)
+    }
+
+    let mut next = 0;
+    columns.iter().map(|column| visit(column, &mut next, &replace)).collect()
+}
+
+fn meanings_of(columns: &[FieldRef], file: &FileMetaData, next: &mut usize) -> Vec<Meaning> {
+    let meanings = columns.iter().map(|column| {
+        if column.data_type().is_nested() {
+            return Meaning::Parts(meanings_of(parts_of(column.data_type()), file, next));
+        }
+
+        let leaf = file.schema_descr().column(*next);
+        *next += 1;
+        let spelled = spelling_of(&leaf).map(Meaning::Spelled);
+        spelled.or_else(|| old_calendar(&leaf, column.data_type(), file)).unwrap_or(Meaning::Plain)
+    });
+    meanings.collect()
+}
+
+fn spelling_of(leaf: &ColumnDescriptor) -> Option<Spelling> {
+    match (leaf.logical_type_ref(), leaf.converted_type()) {
+        (Some(LogicalType::Uuid), _) => Some(Spelling::Uuid),
+        (Some(LogicalType::Enum), _) | (_, ConvertedType::ENUM) => Some(Spelling::Utf8),
+        _ => None,
+    }
+}
+
+/// Follows the rule by which Spark reads its own files: old versions always used that calendar, and newer ones say if they do.
+fn old_calendar(
+    leaf: &ColumnDescriptor,
+    stored: &DataType,
+    file: &FileMetaData,
+) -> Option<Meaning> {
+    let of_spark = |name: &str| {
+        let mut pairs = file.key_value_metadata()?.iter();
+        let pair = pairs.find(|pair| pair.key.strip_prefix("org.apache.spark.") == Some(name))?;
+        Some(pair.value.as_deref().unwrap_or_default())
+    };
+    let (mark, old_versions) = match stored {
+        _ if leaf.physical_type() == Type::INT96 => ("legacyINT96", &["2.", "3.0."][..]),
+        DataType::Date32 | DataType::Timestamp(_, Some(_)) => ("legacyDateTime", &["2."][..]),
+        _ => return None,
+    };
+
+    let version = of_spark("version").unwrap_or_default();
+    let is_old =
+        of_spark(mark).is_some() || old_versions.iter().any(|old| version.starts_with(old));
+    let zone = of_spark("timeZone").unwrap_or("UTC").trim_start_matches("Etc/");
+    let is_in_utc = *stored == DataType::Date32 || ["UTC", "GMT", "Z", "+00:00"].contains(&zone);
+    is_old.then_some(Meaning::OldCalendar { is_in_utc })
+}
+
+/// Returns `true` if statistics show that no unsigned number has its highest bit set.
+fn fits_signed(chunk: &ColumnChunkMetaData) -> bool {
+    let Some(Statistics::Int64(bounds)) = chunk.statistics() else {
+        return chunk.num_values() == 0;
+    };
+    let is_all_null = bounds.null_count_opt() == Some(chunk.num_values() as u64);
+    is_all_null || bounds.min_opt() >= Some(&0) && bounds.max_opt() >= Some(&0)
+}

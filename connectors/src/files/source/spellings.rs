@@ -1,0 +1,62 @@
+//! The ways in which the runs of a job have spelled the folders that it follows.
+//!
+//! A checkpoint knows a file by the hash of its path, so `./in/a` would be new after `in/a`. Absolute paths are no cure, because
+//! another machine may mount the folder elsewhere.
+
+use super::names::plain_spelling;
+use super::objects::is_object;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+
+const SCHEMES: [&str; 8] = ["s3", "s3a", "s3p", "gs", "abfss", "abfs", "wasbs", "wasb"];
+
+/// A bucket or a local folder. Checkpoints store it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Root {
+    spelling: OsString,
+    /// Where that has led. A link may lead elsewhere in the next run.
+    place: OsString,
+}
+
+impl Root {
+    /// Returns the bucket of an input, or the last folder of its path that exists.
+    pub fn of(input: &Path) -> Self {
+        if is_object(input) {
+            let bucket = Vec::from_iter(input.to_string_lossy().split('/').take(3)).join("/");
+            return Root { place: plain_spelling(bucket.as_ref()).into(), spelling: bucket.into() };
+        }
+
+        let folder = input.ancestors().find(|folder| folder.is_dir()).unwrap_or(Path::new(""));
+        let place = Path::new(".").join(folder).canonicalize().unwrap_or_default();
+        Root { spelling: folder.into(), place: place.into() }
+    }
+
+    /// Returns the usual spellings, for checkpoints of version 0.1.1, which don't tell theirs.
+    pub fn guesses(&self) -> Vec<Root> {
+        let spelling = Path::new(&self.spelling);
+        let others: Vec<PathBuf> = match spelling.to_str().and_then(|url| url.split_once("://")) {
+            Some((_, bucket)) => SCHEMES.map(|scheme| format!("{scheme}://{bucket}").into()).into(),
+            None => vec![
+                "".into(),
+                ".".into(),
+                "/".into(),
+                plain_spelling(spelling),
+                Path::new(".").join(spelling),
+                std::path::absolute(spelling).unwrap_or_default(),
+            ],
+        };
+        others.iter().map(|other| Root::of(other)).collect()
+    }
+
+    /// Returns the paths that a file below this root has had in the runs with other ones.
+    pub fn aliases(&self, file: &Path, others: &BTreeSet<Root>) -> Vec<PathBuf> {
+        let Ok(below) = file.strip_prefix(&self.spelling) else { return Vec::new() };
+        let place = Path::new(&self.place).join(below);
+        let alias = |other: &Root| {
+            Some(Path::new(&other.spelling).join(place.strip_prefix(&other.place).ok()?))
+        };
+        others.iter().filter_map(alias).collect()
+    }
+}
