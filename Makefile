@@ -3,7 +3,7 @@
 # Builds with all features go to a cache outside the checkout, so that a fresh clone need not compile RocksDB again.
 # `make demo` and `cargo` by hand share ./target instead. A CARGO_TARGET_DIR of your own wins everywhere.
 CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)
-ALL_FEATURES := install install-sql sql-programs test-sql chaos-sql sql-suites bench-sql manual pictures check test test-slow doc-examples sim valgrind chaos chaos-jobs chaos-kafka chaos-cluster chaos-life chaos-lakes chaos-changes demo-changes bench-changes demo-lake parquet-files bench-parquet backlog failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-real bench-flink bench-workers worker-memory growth growth-cluster handover-gap autoscale lint docs format clippy page test-long house-rules deny advisories package semver upgrade-test dist dist-check dist-test
+ALL_FEATURES := install install-sql sql-programs test-sql chaos-sql sql-suites bench-sql manual pictures check test test-slow doc-examples sim valgrind chaos chaos-jobs chaos-kafka chaos-cluster chaos-life chaos-lakes chaos-formats chaos-changes demo-changes bench-changes demo-lake parquet-files bench-parquet backlog failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-real bench-flink bench-workers worker-memory growth growth-cluster handover-gap autoscale lint docs format clippy page test-long house-rules deny advisories package semver upgrade-test dist dist-check dist-test
 $(ALL_FEATURES): export CARGO_TARGET_DIR := $(or $(CARGO_TARGET_DIR),$(CACHE)/tidegate/target)
 
 # RocksDB is linked as its project has compiled it, where that can be had; otherwise cargo compiles it.
@@ -194,6 +194,13 @@ chaos-changes: setup ## Kill jobs that follow a changing table KILLS=n times, re
 	cargo build $(ALL) --bins --example shop_changes
 	@TIDEGATE_KILLS='$(or $(KILLS),200)' TIDEGATE_CHAOS_SEED='$(SEED)' .ci/lake with .ci/postgres with \
 	  cargo test $(ALL) --test changes --test lakes -- --nocapture --quiet random_kills_and random_changes
+
+chaos-formats: sql-programs ## Exchange CASES=n random tables from SEED=s on with pyarrow, DuckDB and polars, in Rust and SQL
+	cargo build $(ALL) --exclude engine-docs --example any_columns
+	@.ci/lake with .ci/lake python -B integration-tests/lake/chaos_formats.py $(CARGO_TARGET_DIR)/ci '$(or $(CASES),200)' '$(or $(SEED),0)'
+
+debezium-messages: setup ## Record again what a real Debezium sends for PostgreSQL's types, in each of its modes
+	.ci/postgres with sh -c '.ci/debezium record "$$TIDEGATE_POSTGRES"'
 
 parquet-files: setup ## Compare the rows of the Parquet files in FOLDER=path with pyarrow's, such as those of apache/parquet-testing
 	cargo build $(ALL) --example lake_rows

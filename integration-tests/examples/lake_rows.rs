@@ -25,6 +25,10 @@ struct Arguments {
     from: Option<String>,
     #[arg(long)]
     follow: bool,
+    #[arg(long, default_value = "")]
+    skip: String,
+    #[arg(long, default_value = "")]
+    trust: String,
     #[arg(long)]
     to: String,
     #[arg(long, default_value = "row")]
@@ -106,6 +110,13 @@ macro_rules! rolling {
     };
 }
 
+/// Sets the options that all sources have.
+macro_rules! choosing {
+    ($source:expr, $arguments:expr) => {
+        $source.skip_files(&$arguments.skip).trust_files(&$arguments.trust)
+    };
+}
+
 impl Arguments {
     fn on_error(&self) -> OnError {
         self.letters.as_ref().map_or(OnError::Fail, |path| DeadLetters::file(path).into())
@@ -117,16 +128,17 @@ impl Arguments {
         let often = Duration::from_millis(50);
         match format {
             "csv" => {
-                let files = FileSource::csv(path).splittable(true).range_bytes(3 << 20);
+                let files =
+                    choosing!(FileSource::csv(path), self).splittable(true).range_bytes(3 << 20);
                 env.source("in", if self.follow { files.poll_interval(often) } else { files })
                     .boxed()
             }
             "parquet" => {
-                let files = FileSource::parquet(path).on_error(self.on_error());
+                let files = choosing!(FileSource::parquet(path), self).on_error(self.on_error());
                 env.source("in", if self.follow { files.poll_interval(often) } else { files })
                     .boxed()
             }
-            "avro" => env.source("in", FileSource::avro(path)).boxed(),
+            "avro" => env.source("in", choosing!(FileSource::avro(path), self)).boxed(),
             _ => env.source("in", FileSource::json_lines(path)).boxed(),
         }
     }

@@ -11,6 +11,10 @@ import pyarrow.csv
 import pyarrow.fs
 import pyarrow.parquet as pq
 
+# Otherwise pyarrow imports it for the first table, which takes a second.
+if "pandas" not in sys.argv[1]:
+    sys.modules["pandas"] = None  # type: ignore[assignment]
+
 s3 = pa.fs.S3FileSystem(endpoint_override=os.environ["AWS_ENDPOINT"], region="us-east-1")
 
 
@@ -39,6 +43,14 @@ def ids(location: str) -> list[int]:
     else:
         parts = files(location)
     return [number for part in parts for number in part["id"].to_pylist()]
+
+
+def put(path: str, *numbers: int) -> None:
+    """Writes the rows with these ids as Parquet, into the bucket if the path begins with its name."""
+    rows = pa.table({"id": numbers, "part": [0] * len(numbers), "text": ["a"] * len(numbers)})
+    if not path.startswith("lake/"):
+        os.makedirs(os.path.dirname(path), exist_ok=True)
+    pq.write_table(rows, path, filesystem=s3 if path.startswith("lake/") else None)
 
 
 def show(value: object) -> None:

@@ -1,6 +1,8 @@
 //! The share of one test in the servers, and its jobs.
 
-use integration_tests::processes::{Ended, ONE_AUTHORITY, Running, example, root, run_command};
+use integration_tests::processes::{
+    Ended, ONE_AUTHORITY, Running, example, root, run_command, sql_program,
+};
 use integration_tests::{servers, until};
 use serde_json::Value;
 use std::ffi::OsStr;
@@ -92,6 +94,16 @@ impl Lake {
         run_command(&mut self.job(arguments))
     }
 
+    /// Runs a script, whose answer is CSV.
+    pub fn sql(&self, script: &str) -> Ended {
+        let program = sql_program().expect("the test has looked for it");
+        run_command(
+            self.command(program)
+                .arg(self.expand(script))
+                .args(["--parallelism=2", "--format=csv"]),
+        )
+    }
+
     #[track_caller]
     pub fn finish(&self, arguments: &str) -> Ended {
         let ended = self.run(arguments);
@@ -161,6 +173,19 @@ impl Lake {
             text.lines().map(|line| line.parse().expect("it is JSON")).collect();
         records.sort_by_key(|record| record["id"].as_u64());
         records
+    }
+
+    /// Follows files until the copy has `count` rows, and asserts that no further one comes.
+    #[track_caller]
+    pub fn follow(&self, arguments: &str, count: u64) {
+        self.release();
+        let mut job = self.start(&format!("{arguments} --follow --to=json=copy"));
+        until("all rows are copied", || {
+            self.await_checkpoints(&mut job, 1);
+            self.json("copy").len() as u64 >= count
+        });
+        self.await_checkpoints(&mut job, 5);
+        self.assert_whole("json=copy", count);
     }
 
     /// Asserts that a location has each id below `count` once.

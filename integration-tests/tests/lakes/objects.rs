@@ -53,31 +53,6 @@ fn followed_objects_are_read_once_in_any_order_of_names() {
 }
 
 #[test]
-fn an_object_that_is_replaced_or_deleted_is_named() {
-    for format in ["csv", "avro", "parquet"] {
-        let Some(lake) = Lake::new() else { return };
-        lake.finish(&format!("--to={format}=s3://lake/@ --parallelism=1"));
-        let read = format!("--from={format}=s3://lake/@ --to=json=copy --parallelism=1");
-        lake.await_checkpoints(&mut lake.start(&read), 2);
-
-        let find = "[file] = [file for file in s3.get_file_info(pa.fs.FileSelector('lake/@', recursive=True)) if file.is_file]";
-        for (change, reason) in [
-            (
-                "with s3.open_output_stream(file.path) as out: out.write(b'x' * file.size)",
-                "it was replaced",
-            ),
-            ("s3.move(file.path, 'lake/@/other')", "it doesn't exist"),
-        ] {
-            lake.python(&format!("{find}\n{change}"));
-            assert_fails(
-                lake.run(&format!("{read} {RECOVERING}")),
-                &["s3://lake/", "/part-0-0-", reason, "put back"],
-            );
-        }
-    }
-}
-
-#[test]
 fn mistakes_take_one_line_before_anything_starts() {
     let Some(lake) = Lake::new() else { return };
     let job = "--to=parquet=s3://lake/@ --records=10";

@@ -13,6 +13,8 @@ pub enum Fate {
     LoseAnswer,
     /// The JSON object of the answer gets these members, too.
     Extend(String),
+    /// The client gets these bytes, with the status line and the headers.
+    Raw(Vec<u8>),
 }
 
 /// Starts a proxy for a port, and returns its own. `decide` gets each request as text, and may block.
@@ -42,6 +44,7 @@ fn serve(mut client: TcpStream, server: u16, decide: &dyn Fn(&str) -> Fate) -> i
     let (status, body) = match decide(&String::from_utf8_lossy(&request[..request.len().min(4096)]))
     {
         Fate::Pass => return client.write_all(&announce_close(forward()?)),
+        Fate::Raw(answer) => return client.write_all(&announce_close(answer)),
         Fate::Answer(status, body) => (status, body),
         Fate::LoseAnswer => forward().map(|_| (504, String::new()))?,
         Fate::Extend(members) => {

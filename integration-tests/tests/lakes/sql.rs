@@ -2,19 +2,14 @@
 
 use crate::lake::Lake;
 use integration_tests::kafka::{Topic, broker};
-use integration_tests::processes::{Ended, run_command, sql_program};
+use integration_tests::processes::sql_program;
 use serde_json::{Value, json};
 
 const WITH: &str = "WITH ('connector' = 'iceberg', 'uri' = '${CATALOG}', 'catalog-database' = '@')";
 
-fn attempt(lake: &Lake, script: &str) -> Ended {
-    let program = sql_program().expect("the test has looked for it");
-    run_command(lake.command(program).arg(lake.expand(script)).arg("--parallelism=2"))
-}
-
 /// Runs a script, and returns the rows of its table `t`, with their values as Python prints them.
 fn rows_after(lake: &Lake, script: &str) -> Value {
-    let ended = attempt(lake, script);
+    let ended = lake.sql(script);
     assert_eq!(ended.code, Some(0), "{}", ended.stderr);
     lake.python(
         "rows = catalog().load_table('@.t').scan().to_arrow().to_pylist()
@@ -76,7 +71,7 @@ fn a_primary_key_replaces_and_deletes_rows() {
     let other_key = format!(
         "CREATE TABLE t (n INT PRIMARY KEY, shop STRING) {WITH}; INSERT INTO t VALUES (3, 'd')"
     );
-    let ended = attempt(&lake, &other_key);
+    let ended = lake.sql(&other_key);
     assert!(ended.stderr.contains("has the key (shop)"), "{ended:?}");
 }
 
@@ -91,7 +86,7 @@ fn a_row_that_does_not_fit_fails_the_job_or_becomes_a_dead_letter() {
         format!("CREATE TABLE t (m DECIMAL(9, 1)) {WITH}; INSERT INTO t VALUES (100.5), (1.5)");
     let advice = "SET 'table.exec.on-error' = 'dead-letters'";
 
-    let ended = attempt(&lake, &script);
+    let ended = lake.sql(&script);
     assert!(ended.stderr.contains(advice), "{ended:?}");
     assert_eq!(rows_after(&lake, &format!("{advice}; {script}")), json!([["1.50"]]));
     assert!(std::fs::read_to_string(lake.path("dead-letters.jsonl")).unwrap().contains("100.5"));
