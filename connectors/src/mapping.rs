@@ -5,6 +5,7 @@
 //! that has no generated type.
 
 pub(crate) mod budget;
+pub(crate) mod calendar;
 #[cfg(any(
     feature = "kafka",
     feature = "parquet",

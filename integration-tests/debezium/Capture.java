@@ -31,7 +31,8 @@ import org.apache.kafka.connect.storage.Converter;
 public class Capture {
     // Each mode for times, with one for decimals. The two settings don't affect each other.
     static final Map<String, String> MODES = Map.of("adaptive", "precise", "adaptive_time_microseconds", "double",
-        "connect", "string", "isostring", "string", "microseconds", "precise", "nanoseconds", "double");
+        "connect", "string", "isostring", "string", "microseconds", "precise", "nanoseconds", "double",
+        "structured", "string");
 
     static long counted, began;
 

@@ -139,7 +139,7 @@ impl Arguments {
                     .boxed()
             }
             "avro" => env.source("in", choosing!(FileSource::avro(path), self)).boxed(),
-            _ => env.source("in", FileSource::json_lines(path)).boxed(),
+            _ => env.source("in", choosing!(FileSource::json_lines(path), self)).boxed(),
         }
     }
 

@@ -7,6 +7,7 @@ case is in a bucket, from which pyarrow carries the files: DuckDB would have to 
 
 import json
 import os
+import re
 import subprocess
 import sys
 import tempfile
@@ -37,7 +38,7 @@ OF_SQL = {"timestamp": 1000, "time": 1_000_000}
 # The words of the refusals that are right, and their reasons. Any other one is a fault.
 REFUSALS = {
     "to timestamp overflowed": "the last day of 9999 doesn't fit jiff::Timestamp",
-    "'min_delta' too large": "DuckDB has written a delta of 33 bits for numbers of 32",
+    "'min_delta' too large|first value too large": "DuckDB's deltas exceed 32 bits; pyarrow refuses them too",
 }
 
 READERS: dict[str, Callable[[Path], Any]] = {
@@ -84,13 +85,16 @@ class Case:
         self.folder = folder
         self.bucket = f"lake/{folder.name}" if seed % 2 else None
         self.root = f"s3://{self.bucket}" if self.bucket else str(folder)
-        self.write = dice.choice([write_with_pyarrow, write_with_duckdb, write_with_polars])
 
         kinds = [columns.TEXT, columns.TEXT, columns.LONG, columns.BOOL, columns.DATE, columns.LOCAL, columns.INSTANT]
         self.by = {name: dice.choice(kinds) for name in dice.sample(columns.FOLDER_NAMES, dice.randrange(3))}
         self.fields = Kind("struct", parts=columns.draw_fields(dice, 6))
         self.record = self.whole(self.fields)
         self.rows: list[dict[str, Any]] = []
+
+        # polars writes a UUID as plain bytes.
+        writers = [write_with_pyarrow, write_with_duckdb, write_with_polars]
+        self.write = dice.choice(writers[:2] if "uuid" in str(self.fields.in_arrow()) else writers)
 
     def whole(self, fields: Kind) -> Kind:
         return Kind("struct", parts={**fields.parts, "id": columns.LONG, **self.by})
@@ -120,7 +124,7 @@ class Case:
 
         is_named = ".parquet" in ended.stderr and any(f"column '{name}" in ended.stderr for name in self.record.parts)
         for words, reason in REFUSALS.items():
-            if ended.returncode == 1 and is_named and words in ended.stderr:
+            if ended.returncode == 1 and is_named and re.search(words, ended.stderr):
                 raise Refused(reason)
         assert ended.returncode == 0, ended.stderr
         return ended

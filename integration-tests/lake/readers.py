@@ -11,10 +11,6 @@ import pyarrow.csv
 import pyarrow.fs
 import pyarrow.parquet as pq
 
-# Otherwise pyarrow imports it for the first table, which takes a second.
-if "pandas" not in sys.argv[1]:
-    sys.modules["pandas"] = None  # type: ignore[assignment]
-
 s3 = pa.fs.S3FileSystem(endpoint_override=os.environ["AWS_ENDPOINT"], region="us-east-1")
 
 

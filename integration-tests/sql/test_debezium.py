@@ -1,6 +1,7 @@
 """SQL reads what a real Debezium has sent for integration-tests/debezium/types.sql, in each of its modes."""
 
 import gzip
+import itertools
 import json
 from typing import Any
 
@@ -65,7 +66,7 @@ class Recorded(WithTables):
 
     def test_each_type_is_right_in_each_mode(self) -> None:
         declared = ", ".join(f"`{name}` {kind}" for name, (kind, _) in COLUMNS.items())
-        for mode, form in sorted({(mode, form) for mode, form, *_ in MESSAGES}):
+        for mode, form in itertools.product(DIGITS, ["plain", "schemas"]):
             with self.subTest(mode=mode, form=form):
                 script = self.replay(mode, form, declared.format(*(DIGITS[mode] if form == "plain" else (3, 6))))
                 names = list(COLUMNS)
@@ -80,6 +81,12 @@ class Recorded(WithTables):
                 for name in names:
                     found = {row["id"]: row[name] for row in rows if row[name] is not None}
                     self.assertEqual(found, COLUMNS[name][1], name)
+
+    def test_structured_times_are_rows(self) -> None:
+        for form in ["plain", "schemas"]:
+            script = self.replay("structured", form, "`day` ROW<`year` INT>, clock TIME")
+            self.assertEqual(answer(script + "SELECT t.`day`.`year` FROM t WHERE id = 2"), counted([[1975]]))
+            self.assertRegex(attempt(script + "SELECT clock FROM t").stderr, "'after.clock'.*not a valid TIME")
 
     def test_a_placeholder_is_no_array_of_dates(self) -> None:
         for form in ["plain", "schemas"]:

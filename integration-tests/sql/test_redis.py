@@ -74,7 +74,7 @@ class Redis(unittest.TestCase):
 
         self.assertEqual(self.ask("EXISTS 1\nGET 2").split(), ["0", '{"k":2,"v":1}'])
 
-        other = self.table(PAIR, ", 'format' = 'hash', 'key-prefix' = 'new:'")
+        other = self.table(PAIR, ", 'format' = 'hash', 'target.key_prefix' = 'new:'")
         run(other + "INSERT INTO r VALUES (9, 9)", *restore)
         self.assertEqual(self.ask("HGET new:2 v"), "1")
 

@@ -65,7 +65,8 @@ impl<T> ConnectJson<T> {
 }
 
 fn is_schema(json: &Value) -> bool {
-    json.is_null() || json["type"].as_str().is_some_and(|name| TYPES.contains(&name))
+    json.is_null()
+        || json["type"].as_str().is_some_and(|name| TYPES.contains(&&*name.to_lowercase()))
 }
 
 impl<T: DeserializeOwned + 'static> Decoder for ConnectJson<T> {

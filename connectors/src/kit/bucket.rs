@@ -146,6 +146,20 @@ impl Bucket {
         io::Error::new(kind, format!("{}; {}", hints.reason(error), hints.advice_for(error)))
     }
 
+    fn lasting_cause(&self, error: &StoreError) -> Option<io::Error> {
+        // The words before the store's answer have the key, which may be any text.
+        let reason = self.0.hints.reason(error);
+        let answer = match status(error) {
+            Some(400 | 403 | 409) => reason.split_once("status code: ")?.1,
+            None => reason.split_once(" error: Received ")?.1,
+            Some(_) => return None,
+        };
+
+        let is_named = |words: &[&str]| words.iter().any(|word| answer.contains(word));
+        let (_, cause) = LASTING_CAUSES.iter().find(|(words, _)| is_named(words))?;
+        Some(io::Error::new(ErrorKind::PermissionDenied, *cause))
+    }
+
     fn ask<T: Send>(
         &self,
         request: impl Future<Output = object_store::Result<T>> + Send,
@@ -219,17 +233,7 @@ impl Bucket {
 
     /// Returns the requested bytes, and the size of the whole object.
     async fn get(&self, url: &str, options: GetOptions) -> io::Result<(Bytes, u64)> {
-        let failed = |error| {
-            let reason = self.0.hints.reason(&error);
-            match LASTING_CAUSES
-                .iter()
-                .find(|(words, _)| words.iter().any(|word| reason.contains(word)))
-            {
-                Some((_, cause)) => io::Error::new(ErrorKind::PermissionDenied, *cause),
-                None => self.convert(&error),
-            }
-        };
-
+        let failed = |error| self.lasting_cause(&error).unwrap_or_else(|| self.convert(&error));
         let answer = self.0.requests.get_opts(&key(url)?, options).await.map_err(failed)?;
         let size = answer.meta.size;
         Ok((answer.bytes().await.map_err(failed)?, size))

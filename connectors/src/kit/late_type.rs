@@ -30,6 +30,11 @@ impl LateType {
         CURRENT.get()
     }
 
+    /// Returns `true` while records have such a type.
+    pub(crate) fn is_in_force() -> bool {
+        !(CURRENT.get().0 as &dyn Any).is::<()>()
+    }
+
     /// Puts the description in force while `code` runs.
     #[inline]
     pub fn during<R>(self, code: impl FnOnce() -> R) -> R {

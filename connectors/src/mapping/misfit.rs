@@ -2,6 +2,7 @@
 
 use super::short_name;
 use crate::kit::advice::ALLOW_NULL;
+use crate::kit::late_type::LateType;
 use serde::de::{Expected, Unexpected};
 use std::fmt;
 
@@ -91,12 +92,13 @@ impl Misfit {
     /// Returns the words that follow "the schema".
     #[cold]
     pub fn explain<T>(self) -> String {
+        let name = if LateType::is_in_force() { "the table" } else { short_name::<T>() };
         match self.0.cause {
             Cause::MissingField => {
-                format!("has no field '{}', which {} needs", self.0.path, short_name::<T>())
+                format!("has no field '{}', which {name} needs", self.0.path)
             }
             Cause::Damage => format!("does not fit the bytes: {self}"),
-            _ => format!("does not fit {}: {self}", short_name::<T>()),
+            _ => format!("does not fit {name}: {self}"),
         }
     }
 }

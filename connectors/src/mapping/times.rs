@@ -1,5 +1,6 @@
 //! Dates and times as numbers with a unit, and as text.
 
+use super::calendar::Calendar;
 use super::is_type;
 use super::misfit::{Misfit, Result};
 use super::names::warn_once;
@@ -112,6 +113,7 @@ pub(crate) struct TimeType {
     unit: i64,
     /// `true` if the largest and smallest numbers mean infinite times, as they do for Debezium.
     has_infinity: bool,
+    pub calendar: Calendar,
 }
 
 impl TimeType {
@@ -139,18 +141,18 @@ impl TimeType {
             "io.debezium.time.NanoTimestamp" => (Form::LocalOrUtc, NANO),
             _ => return None,
         };
-        Some(TimeType { form, unit, has_infinity: form == Form::LocalOrUtc })
+        Some(TimeType { has_infinity: form == Form::LocalOrUtc, ..TimeType::new(form, unit) })
     }
 
     pub fn new(form: Form, unit: i64) -> Self {
-        TimeType { form, unit, has_infinity: false }
+        TimeType { form, unit, has_infinity: false, calendar: Calendar::Gregorian }
     }
 
     /// Returns a number as the text that the type `T` parses.
     pub fn text_of<T>(self, number: i64) -> Result<ShortText> {
         match infinity_of(number) {
             Some(word) if self.has_infinity => Ok(ShortText::new(word)),
-            _ => self.time_of(number).text_for::<T>(),
+            _ => self.time_of(self.calendar.corrected(number, self.unit)?).text_for::<T>(),
         }
     }
 
@@ -164,6 +166,7 @@ impl TimeType {
 
     #[inline]
     pub fn millis_of(self, number: i64) -> Result<i64> {
+        let number = self.calendar.corrected(number, self.unit)?;
         if self.counts_millis() {
             return Ok(number);
         }

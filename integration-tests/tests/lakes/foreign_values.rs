@@ -4,7 +4,6 @@ use crate::lake::Lake;
 use integration_tests::processes::{root, sql_program};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use std::fs;
 use tidegate::prelude::*;
 use tidegate::stream::Record;
 use tidegate::testing;
@@ -87,6 +86,24 @@ fn the_types_of_sql_hold_all_files_or_the_value_is_refused() {
         rows(&lake, &(table("many", "d DECIMAL(9, 2)") + "SELECT min(d) FROM many")),
         ["0.04"]
     );
+}
+
+#[test]
+fn a_column_with_another_meaning_in_one_file_is_refused() {
+    let Some(lake) = lake_with(
+        "usual = dict(i=[1], b=[True], f=[0.5], s=[dict(a=1)])
+         other = dict(i=[datetime(2024, 1, 2)], b=[7], f=[Decimal('12345678901234567890.12')], s=[dict(A=2)])
+         for nth in range(200): write(f'many/{nth:03}', other if nth == 1 else usual)",
+    ) else { return };
+
+    for column in ["i", "b", "f"] {
+        assert_refused(
+            &lake,
+            &format!("SELECT {column} FROM 'many/*.parquet'"),
+            &["many/001.parquet", &format!("'{column}'")],
+        );
+    }
+    assert_eq!(rows(&lake, "SELECT t.s.a FROM 'many/00[01].parquet' AS t"), ["1", "2"]);
 }
 
 #[test]
@@ -201,7 +218,7 @@ fn sql_writes_instants_as_such() {
 }
 
 #[test]
-fn pandas_reads_partitions_whose_column_is_left_out() {
+fn pyarrow_reads_partitions_whose_column_is_left_out() {
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     struct Order {
         shop: String,
@@ -225,12 +242,9 @@ fn pandas_reads_partitions_whose_column_is_left_out() {
     write(&["shop"]).unwrap();
     assert_eq!(records::<Order>(&lake, "out"), [0, 1, 2].map(order));
 
-    // pandas can't read the folder for null, whoever has written it.
-    fs::remove_dir_all(lake.path("out/shop=__HIVE_DEFAULT_PARTITION__")).unwrap();
-    let found = lake.python(
-        "import pandas; show(json.loads(pandas.read_parquet('out').to_json(orient='values')))",
-    );
-    assert_eq!(found, json!([[[], "a"], [[], "q=1"]]));
+    // `pandas.read_parquet` calls this function.
+    let found = lake.python("show(pq.read_table('out').to_pydict())");
+    assert_eq!(found, json!({ "shop": [null, "a", "q=1"], "tags": [[], [], []] }));
 }
 
 #[test]

@@ -91,6 +91,18 @@ fn a_follower_skips_an_archived_object_until_it_is_restored() {
     lake.follow(read, 3);
 }
 
+#[test]
+fn a_followed_local_file_keeps_its_position_while_it_is_skipped() {
+    let Some(lake) = Lake::new() else { return };
+    std::fs::create_dir(lake.path("in")).unwrap();
+    std::fs::write(lake.path("in/a"), ROW).unwrap();
+    lake.follow("--from=csv=in", 1);
+
+    std::fs::write(lake.path("in/a"), format!("{ROW}1,0,a\n")).unwrap();
+    lake.follow("--from=csv=in --skip=in/a", 1);
+    lake.follow("--from=csv=in", 2);
+}
+
 /// Returns the answer to a listing. MinIO takes no odd keys, so these tests have stores of their own.
 fn listing(keys: &[&str], size: usize) -> Fate {
     let entry = |key| {
@@ -140,6 +152,28 @@ fn an_odd_key_matters_only_to_the_source_that_wants_it() {
         let url = blamed(lake.run(&read), &[key, "rename it", ".skip_files(..)"]);
         lake.finish(&format!("{read} --skip={url}"));
         lake.assert_whole("json=copy", 1);
+    }
+}
+
+#[test]
+fn a_lasting_cause_is_named_without_a_wait() {
+    let Some(mut lake) = Lake::new() else { return };
+    lake.store = proxy::start(lake.store, |request| match request {
+        _ if request.starts_with("HEAD") || request.contains("/whole ") => {
+            object(200, "Age: 0", ROW.as_bytes())
+        }
+        _ if request.contains("/locked ") => Fate::Answer(400, "KMS.DisabledException".to_owned()),
+        _ => Fate::Answer(403, "AccessDenied".to_owned()),
+    });
+
+    for (key, cause) in [
+        ("whole", "only as a whole"),
+        ("locked", "it is encrypted"),
+        ("BlobArchived", "AccessDenied"),
+    ] {
+        let read = format!("--from=csv=s3://lake/{key} --to=json=copy");
+        let url = blamed(lake.run(&read), &[cause, ".skip_files(..)"]);
+        lake.finish(&format!("{read} --skip={url}"));
     }
 }
 

@@ -13,7 +13,10 @@ const IN_SQL: &[(Advice, &str)] = &[
     // Files and formats
     (WRITE_BESIDE, "empty this one"),
     (REPLACE_OUTPUT, "empty this one"),
-    (SKIP_FILE, "name it in 'source.skip-files' of CREATE TABLE to go on without it"),
+    (
+        SKIP_FILE,
+        "name it in 'source.skip-files' to go on without it (for FROM 'path', create a table named `path`)",
+    ),
     (TRUST_FILE, "name it in 'source.trust-files'"),
     (FOLLOW, "'source.monitor-interval'"),
     (ENCODING, "'encoding'"),

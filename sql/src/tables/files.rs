@@ -142,8 +142,9 @@ impl Files {
             ));
         }
 
-        let paths =
-            |name| options.text(name).unwrap_or_default().split(';').map(str::trim).collect();
+        let paths = |name| {
+            options.text(name).unwrap_or_default().split_terminator(';').map(str::trim).collect()
+        };
         Ok(Files {
             skipped: paths(SKIPPED),
             trusted: paths(TRUSTED),
@@ -181,7 +182,8 @@ impl Files {
         layout: &Layout,
     ) -> PlanResult<FileSource<files::Csv<TableRow>>> {
         let Files { path, format, .. } = self;
-        if format.has_header.is_none() {
+        // The first file may be one that is skipped for its header.
+        if format.has_header.is_none() && self.skipped == Paths::default() {
             inference::check_header(
                 path,
                 self.encoding.as_deref(),

@@ -1,7 +1,7 @@
 //! The thread that reads and decompresses blocks for one subtask.
 
 use super::Split;
-use crate::files::source::plan::{is_access_error, unreadable};
+use crate::files::source::plan::{is_access_error, no_longer_readable};
 use crate::format::blocks::{Block, BlockFormat};
 use crate::kit::reader_thread::{Outlet, ReaderThread};
 use std::io::{self, BufRead, BufReader, Seek, SeekFrom};
@@ -73,7 +73,7 @@ fn read<F: BlockFormat>(split: &Split, outlet: &Outlet<Event<F::Header>>) -> Res
         io::ErrorKind::UnexpectedEof => {
             split.damaged(start, format_args!("it ends too early{}", F::HINT))
         }
-        _ if is_access_error(&error) => unreadable(split.path(), &error),
+        _ if is_access_error(&error) => no_longer_readable(split.path(), &error),
         _ => split.damaged(start, format_args!("{error}{}", F::HINT)),
     })
 }

@@ -3,6 +3,8 @@
 use super::chunks::Chunks;
 use crate::format::columns::meaning::Meaning;
 use crate::format::columns::schema::{parts_of, with_parts};
+use crate::mapping::calendar::{Calendar, SPARK_KEYS};
+use crate::mapping::times::Form;
 use crate::mapping::tree::Spelling;
 use arrow_schema::{DataType, Field, FieldRef, Fields, Schema, TimeUnit};
 use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions};
@@ -80,7 +82,8 @@ fn meanings_of(columns: &[FieldRef], file: &FileMetaData, next: &mut usize) -> V
         let leaf = file.schema_descr().column(*next);
         *next += 1;
         let spelled = spelling_of(&leaf).map(Meaning::Spelled);
-        spelled.or_else(|| old_calendar(&leaf, column.data_type(), file)).unwrap_or(Meaning::Plain)
+        let time = calendar_of(&leaf, column.data_type(), file).map(Meaning::Time);
+        spelled.or(time).unwrap_or(Meaning::Plain)
     });
     meanings.collect()
 }
@@ -93,29 +96,23 @@ fn spelling_of(leaf: &ColumnDescriptor) -> Option<Spelling> {
     }
 }
 
-/// Follows the rule by which Spark reads its own files: old versions always used that calendar, and newer ones say if they do.
-fn old_calendar(
+fn calendar_of(
     leaf: &ColumnDescriptor,
     stored: &DataType,
     file: &FileMetaData,
-) -> Option<Meaning> {
-    let of_spark = |name: &str| {
-        let mut pairs = file.key_value_metadata()?.iter();
-        let pair = pairs.find(|pair| pair.key.strip_prefix("org.apache.spark.") == Some(name))?;
-        Some(pair.value.as_deref().unwrap_or_default())
-    };
-    let (mark, old_versions) = match stored {
-        _ if leaf.physical_type() == Type::INT96 => ("legacyINT96", &["2.", "3.0."][..]),
-        DataType::Date32 | DataType::Timestamp(_, Some(_)) => ("legacyDateTime", &["2."][..]),
+) -> Option<Calendar> {
+    let form = match stored {
+        DataType::Date32 => Form::Date,
+        DataType::Timestamp(_, Some(_)) => Form::Instant,
+        DataType::Timestamp(_, None) => Form::Local,
         _ => return None,
     };
 
-    let version = of_spark("version").unwrap_or_default();
-    let is_old =
-        of_spark(mark).is_some() || old_versions.iter().any(|old| version.starts_with(old));
-    let zone = of_spark("timeZone").unwrap_or("UTC").trim_start_matches("Etc/");
-    let is_in_utc = *stored == DataType::Date32 || ["UTC", "GMT", "Z", "+00:00"].contains(&zone);
-    is_old.then_some(Meaning::OldCalendar { is_in_utc })
+    let values = SPARK_KEYS.map(|key| {
+        let pair = file.key_value_metadata()?.iter().find(|pair| pair.key == key)?;
+        Some(pair.value.as_deref().unwrap_or_default())
+    });
+    Some(Calendar::of_file(values, form, leaf.physical_type() == Type::INT96))
 }
 
 /// Returns `true` if statistics show that no unsigned number has its highest bit set.

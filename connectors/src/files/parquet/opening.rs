@@ -3,7 +3,7 @@
 use super::chunks::Chunks;
 use super::footer::Footer;
 use crate::files::source::objects::{Version, is_object};
-use crate::files::source::plan::{Split, unreadable};
+use crate::files::source::plan::{Split, no_longer_readable};
 use crate::files::source::source_file::SourceFile;
 use crate::kit::advice::SKIP_FILE;
 use crate::mapping::names::warn_once;
@@ -39,7 +39,7 @@ pub(super) fn with_file<R>(
     read: impl FnOnce(&Footer, &Chunks) -> Result<R>,
 ) -> Result<R> {
     let path = split.path.display();
-    let failed = |error| unreadable(&split.path, &error);
+    let failed = |error| no_longer_readable(&split.path, &error);
     let file = SourceFile::open(split).map_err(failed)?;
     let size = split.version.as_ref().map_or(0, |version| version.size);
     if file.size().map_err(failed)? != Some(size) {

@@ -9,7 +9,7 @@ use crate::files::source::plan::Split;
 use crate::kit::reader_thread::Outlet;
 use arrow_array::StructArray;
 use parquet::arrow::ProjectionMask;
-use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
+use parquet::arrow::arrow_reader::{ParquetRecordBatchReader, ParquetRecordBatchReaderBuilder};
 use parquet::file::reader::Length;
 use std::path::Path;
 use std::sync::Arc;
@@ -67,14 +67,10 @@ impl Thread {
 
     fn read_row_groups(&self, split: &Split, footer: &Footer, chunks: &Chunks) -> Result {
         let projection = Arc::new((self.project)(footer, &split.path));
-        let footer = &footer.arrow;
-        let mask =
-            ProjectionMask::roots(footer.parquet_schema(), projection.columns.iter().copied());
-
         let (begin, end) = split.range.unwrap_or((0, u64::MAX));
         let resumed = split.at.as_ref().map_or(0, |at| at.offset);
         let mut rows = 0..0_u64;
-        for (number, group) in footer.metadata().row_groups().iter().enumerate() {
+        for (number, group) in footer.arrow.metadata().row_groups().iter().enumerate() {
             rows = rows.end..rows.end.saturating_add(group.num_rows() as u64);
             let columns: Vec<_> =
                 group.columns().iter().map(|column| column.byte_range()).collect();
@@ -86,18 +82,13 @@ impl Thread {
             }
 
             chunks.enter(columns.iter().map(|(start, length)| start + length));
-            let row_bytes = (group.total_byte_size() / group.num_rows()).max(1);
-            let batches =
-                ParquetRecordBatchReaderBuilder::new_with_metadata(chunks.clone(), footer.clone())
-                    .with_row_groups(vec![number])
-                    .with_projection(mask.clone())
-                    .with_offset((next - rows.start) as usize)
-                    .with_batch_size((BATCH_BYTES / row_bytes).clamp(1, BATCH_ROWS) as usize)
-                    .build()
-                    .map_err(Error::user)?;
-
-            for batch in batches {
-                let batch = batch.map_err(Error::user)?;
+            let skipped = next - rows.start;
+            for batch in decode(footer, chunks, number, &projection.columns, skipped)? {
+                let batch = batch.map_err(|error| {
+                    let column = damaged_column(footer, chunks, number, &projection.columns);
+                    let place = column.map(|name| format!("column '{name:.80}': "));
+                    Error::user(format_args!("{}{error}", place.unwrap_or_default()))
+                })?;
                 let first = next;
                 next += batch.num_rows() as u64;
                 self.outlet.send(Event::Rows(Fetched {
@@ -115,4 +106,43 @@ impl Thread {
         }
         Ok(())
     }
+}
+
+/// Returns the batches with some columns of a row group that has rows.
+fn decode(
+    footer: &Footer,
+    chunks: &Chunks,
+    group: usize,
+    columns: &[usize],
+    skipped_rows: u64,
+) -> Result<ParquetRecordBatchReader> {
+    let sizes = footer.arrow.metadata().row_group(group);
+    let row_bytes = (sizes.total_byte_size() / sizes.num_rows()).max(1);
+
+    ParquetRecordBatchReaderBuilder::new_with_metadata(chunks.clone(), footer.arrow.clone())
+        .with_row_groups(vec![group])
+        .with_projection(ProjectionMask::roots(
+            footer.arrow.parquet_schema(),
+            columns.iter().copied(),
+        ))
+        .with_offset(skipped_rows as usize)
+        .with_batch_size((BATCH_BYTES / row_bytes).clamp(1, BATCH_ROWS) as usize)
+        .build()
+        .map_err(Error::user)
+}
+
+/// Decodes each column alone, because the library's errors name none.
+#[cold]
+fn damaged_column<'a>(
+    footer: &'a Footer,
+    chunks: &Chunks,
+    group: usize,
+    columns: &[usize],
+) -> Option<&'a str> {
+    let fails = |column: &&usize| {
+        !chunks.has_failed()
+            && decode(footer, chunks, group, &[**column], 0)
+                .is_ok_and(|mut batches| batches.any(|batch| batch.is_err()))
+    };
+    Some(footer.arrow.schema().field(*columns.iter().find(fails)?).name())
 }

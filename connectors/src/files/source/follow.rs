@@ -131,6 +131,9 @@ impl<'a> Follower<'a> {
     /// Starts with the files that an earlier attempt knew.
     pub(super) fn new(thread: &'a Thread, work: &Work, follow: &'a Follow) -> Self {
         let splits = work.splits.iter().cloned().enumerate();
+        // Checkpoints keep the position of a skipped file, for a later run that reads it again.
+        let splits = splits.filter(|(_, split)| !follow.inputs.skips(&split.path));
+
         Follower {
             thread,
             options: work.options,

@@ -87,7 +87,10 @@ impl Inputs {
         if !self.are_objects() {
             warn_of_tables(&files);
         }
-        if is_followed || !files.is_empty() || !self.skipped.is_empty() {
+
+        self.trusted.check_against(&self.paths);
+        let may_skip_all = self.skipped.check_against(&self.paths);
+        if is_followed || !files.is_empty() || may_skip_all {
             return Ok(files);
         }
 

@@ -1,6 +1,6 @@
 //! What the names of files mean: which ones are data, and which ones are the same.
 
-use super::pattern::OPTIONS;
+use super::pattern::{OPTIONS, WILDCARDS};
 use crate::mapping::names::warn_once;
 use glob::Pattern;
 use std::ffi::OsStr;
@@ -36,10 +36,12 @@ pub(super) fn warn_of_table(log: &Path) {
 }
 
 /// Removes the slashes and dots that joined variables leave in a path, as a file system would.
+#[cfg(feature = "s3")]
 pub(super) fn tidy_path(path: &str) -> String {
     Vec::from_iter(path.split('/').filter(|name| !matches!(*name, "" | "."))).join("/")
 }
 
+#[cfg(feature = "s3")]
 pub(crate) fn tidy_url(url: &str) -> String {
     let (scheme, rest) = url.split_once("://").unwrap_or_default();
     let (bucket, key) = rest.split_once('/').unwrap_or((rest, ""));
@@ -65,20 +67,33 @@ impl FileSet {
         for path in paths.into_iter().map(|path| plain_spelling(&without_file_scheme(path))) {
             // Only these two make a pattern, so that any name can be copied from a message.
             let pattern = path.to_str().filter(|text| text.contains(['*', '?']));
-            let pattern = pattern.and_then(|text| Pattern::new(text.trim_end_matches('/')).ok());
+            let pattern = pattern.and_then(|text| {
+                Pattern::new(&text.trim_end_matches('/').replace('[', "[[]")).ok()
+            });
             if !path.as_os_str().is_empty() {
                 self.0.push((path, pattern));
             }
         }
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    /// Returns `true` if an entry may include a file of these inputs. Warns of each one that can't.
+    pub fn check_against(&self, inputs: &[PathBuf]) -> bool {
+        let entries = self.0.iter().map(|(entry, _)| entry);
+        let (related, others): (Vec<_>, Vec<_>) =
+            entries.partition(|entry| inputs.iter().any(|input| may_overlap(entry, input)));
+
+        for entry in others {
+            warn_once(Some(format!(
+                "'{}' is outside of the files that the source reads; begin it as their path begins",
+                entry.display()
+            )));
+        }
+        !related.is_empty()
     }
 
     /// Returns the first entry that includes a file.
     pub fn entry_for(&self, file: &Path) -> Option<&Path> {
-        if self.is_empty() {
+        if self.0.is_empty() {
             return None;
         }
 
@@ -99,6 +114,15 @@ impl FileSet {
     }
 }
 
+fn may_overlap(entry: &Path, input: &Path) -> bool {
+    entry.iter().zip(&plain_spelling(input)).all(|(of_entry, of_input)| {
+        let [of_entry, of_input] = [of_entry, of_input].map(OsStr::to_string_lossy);
+        of_entry == of_input
+            || of_input.contains(WILDCARDS)
+            || Pattern::new(&of_entry).is_ok_and(|pattern| pattern.matches(&of_input))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -107,16 +131,17 @@ mod tests {
     fn an_option_names_files_folders_and_patterns_and_no_others() {
         let mut set = FileSet::default();
         set.add(
-            ["", "s3a://b/a[1]", "s3://b/old/", "s3://b/x//y", "./in/2019-*"]
+            ["", "x[1]?", "s3a://b/a[1]", "s3://b/old/", "s3://b/x//y", "./in/2019-*"]
                 .map(Into::into)
                 .into(),
         );
 
-        for file in ["s3://b/a[1]", "s3p://b/old/d/e", "s3://b/x//y", "in/2019-01/a"] {
+        for file in ["x[1]\t", "s3://b/a[1]", "s3p://b/old/d/e", "s3://b/x//y", "in/2019-01/a"] {
             assert!(set.entry_for(file.as_ref()).is_some(), "{file}");
         }
         for file in ["s3://b/a1", "s3://b/older", "s3://b/x/y", "in/2020-01/a"] {
             assert_eq!(set.entry_for(file.as_ref()), None, "{file}");
         }
+        assert!(set.check_against(&["in".into()]) && !set.check_against(&["s3://b/typo".into()]));
     }
 }

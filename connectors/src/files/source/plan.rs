@@ -219,12 +219,21 @@ pub(crate) fn unreadable(path: &Path, error: &io::Error) -> Error {
     Error::file(error, message)
 }
 
+/// Returns the error of a file that the job has found earlier.
+#[cold]
+pub(crate) fn no_longer_readable(path: &Path, error: &io::Error) -> Error {
+    if error.kind() != ErrorKind::NotFound || is_object(path) {
+        return unreadable(path, error);
+    }
+    Error::user(format_args!("{}, or {SKIP_FILE}", unreadable(path, error).message()))
+}
+
 /// Returns the error of a split whose file can't be opened.
 #[cold]
 pub(crate) fn missing(split: &Split, error: &io::Error) -> Error {
     let at = match &split.at {
         Some(at) if error.kind() == io::ErrorKind::NotFound => at,
-        _ => return unreadable(&split.path, error),
+        _ => return no_longer_readable(&split.path, error),
     };
 
     Error::external(format_args!(

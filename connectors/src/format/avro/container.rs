@@ -1,6 +1,7 @@
 //! Avro's container files: a header with the schema, then blocks of records that each end with the file's marker.
 
 use super::input::{Input, MAX_EMPTY_VALUES};
+use super::logical::Logical;
 use super::schema::Schema;
 use super::{Avro, about_schema, read};
 use crate::format::blocks::{Block, BlockFormat, MAX_BLOCK_BYTES, Parsed};
@@ -9,6 +10,7 @@ use crate::format::frames::{check_length, read_exactly};
 use crate::format::text::Encode;
 use crate::format::varint::{self, unzigzag, zigzag};
 use crate::format::{Decoded, Encoder, FormatContext};
+use crate::mapping::calendar::{Calendar, SPARK_KEYS};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::io::{self, BufReader, Read, Write};
@@ -60,6 +62,15 @@ fn read_array<const N: usize>(input: &mut impl Read) -> io::Result<[u8; N]> {
     Ok(bytes)
 }
 
+fn set_calendars(schema: &mut Schema, of_spark: [Option<&str>; 4]) {
+    for node in &mut schema.nodes {
+        if let Logical::Time(time) = &mut node.logical {
+            time.calendar = Calendar::of_file(of_spark, time.form, false);
+            schema.has_other_units |= time.calendar != Calendar::Gregorian;
+        }
+    }
+}
+
 fn decompress(codec: &str, stored: Vec<u8>) -> io::Result<Vec<u8>> {
     let read_all = |input: &mut dyn Read| {
         let mut bytes = Vec::new();
@@ -104,6 +115,8 @@ impl<T: DeserializeOwned + 'static> BlockFormat for AvroFile<T> {
 
         let mut schema = String::new();
         let mut codec = "null".to_owned();
+        let mut of_spark = SPARK_KEYS.map(|_| None);
+
         // The metadata are an Avro map: blocks of entries, until a count of 0.
         while let count @ (..=-1 | 1..) = read_long(input)? {
             if count < 0 {
@@ -113,16 +126,21 @@ impl<T: DeserializeOwned + 'static> BlockFormat for AvroFile<T> {
             for _ in 0..count.unsigned_abs() {
                 let key = read_bytes(input, MAX_METADATA_BYTES)?;
                 let value = read_bytes(input, MAX_METADATA_BYTES)?;
-                match &key[..] {
-                    b"avro.schema" => schema = String::from_utf8_lossy(&value).into_owned(),
-                    b"avro.codec" => codec = String::from_utf8_lossy(&value).into_owned(),
+                let text = String::from_utf8_lossy(&value).into_owned();
+                match &*String::from_utf8_lossy(&key) {
+                    "avro.schema" => schema = text,
+                    "avro.codec" => codec = text,
+                    key if let Some(at) = SPARK_KEYS.iter().position(|known| *known == key) => {
+                        of_spark[at] = Some(text)
+                    }
                     _ => {}
                 }
             }
         }
 
-        let schema =
+        let mut schema =
             Schema::parse(&schema, &[]).map_err(|reason| io::Error::other(about_schema(reason)))?;
+        set_calendars(&mut schema, of_spark.each_ref().map(Option::as_deref));
         Ok(Header {
             has_empty_values: schema.has_empty_values(),
             schema,

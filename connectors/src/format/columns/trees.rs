@@ -88,10 +88,11 @@ fn number_at(values: &dyn Array, meaning: &Meaning, row: usize) -> Option<Tree<'
     };
 
     let count = downcast_temporal_array!(values => i128::from(values.value(row)), _ => return None);
-    Some(match meaning.corrected(count as i64, unit) {
-        Ok(count) => Tree::Count(TimeType::new(form, unit), count),
-        Err(reason) => Tree::Invalid(reason.to_owned()),
-    })
+    let mut time = TimeType::new(form, unit);
+    if let Meaning::Time(calendar) = meaning {
+        time.calendar = *calendar;
+    }
+    Some(Tree::Count(time, count as i64))
 }
 
 fn nanos_of(unit: TimeUnit) -> i64 {

@@ -35,6 +35,15 @@ fn an_empty_file_has_no_records() {
 }
 
 #[test]
+fn the_dates_of_sparks_old_calendar_are_converted() {
+    let plain = container(r#"{"type": "int", "logicalType": "date"}"#, "null", 1, &long(-171_503));
+    let mark = [with_length(b"org.apache.spark.legacyDateTime"), with_length(b"")].concat();
+    let marked = [b"Obj\x01\x06", &mark[..], &plain[5..]].concat();
+
+    assert_eq!(read_files::<String>(&[&plain, &marked]).unwrap(), ["1500-06-11", "1500-06-01"]);
+}
+
+#[test]
 fn a_block_may_have_several_frames_of_zstd() {
     let frames = [[2], [4]].map(|bytes| compress_to_vec(&bytes[..], CompressionLevel::Fastest));
     assert_eq!(

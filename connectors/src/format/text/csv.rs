@@ -390,10 +390,11 @@ impl<T: DeserializeOwned + 'static> Format for Csv<T> {
             return Ok(());
         }
 
-        let misquoted = format!(
-            "a quote in its header is not closed; is it a CSV file? If quotes are ordinary characters, set {NO_QUOTING}"
-        );
-        let columns = self.dialect.fields_of(text).map_err(|_| Bad::File(misquoted.to_owned()))?;
+        let columns = self.dialect.fields_of(text).map_err(|_| {
+            Bad::File(format!(
+                "a quote in its header is not closed; is it a CSV file? If quotes are ordinary characters, set {NO_QUOTING}"
+            ))
+        })?;
         self.set_header(columns);
         self.check_header(text, delimiter.is_some());
         Ok(())

@@ -158,6 +158,8 @@ impl<'de> Visitor<'de> for Cell<'_> {
                 input.deserialize_struct(STRUCT_NAME, parts.names, self)
             }
             (DataType::List(_), _) => input.deserialize_seq(self),
+            // Otherwise a time in another file would arrive as its bare count, and a decimal as a rounded float.
+            (number, _) if self.is_sampled() && number.is_numeric() => input.deserialize_str(self),
             (DataType::Boolean, _) => input.deserialize_bool(self),
             // A format would make the number 501 of the text "00501".
             (DataType::Int64 | DataType::Float64, _) if self.is_inferred() => {

@@ -18,7 +18,9 @@ pub(super) fn check_text(text: &str, column: &Column, exactness: Exactness) -> V
         DataType::Timestamp(..) | DataType::Time32(_) => {
             places(text) > 6 - i64::from(time::resolution(data_type).ilog10())
         }
-        _ => false,
+        DataType::Float32 => !prints_as(text.parse::<f32>().unwrap_or_default(), text),
+        DataType::Float64 => !prints_as(text.parse::<f64>().unwrap_or_default(), text),
+        other => other.is_integer() && text::is_code(text),
     };
 
     if is_cut && [types::TIME, types::FINE_TIMESTAMP].contains(data_type) {
@@ -29,15 +31,23 @@ pub(super) fn check_text(text: &str, column: &Column, exactness: Exactness) -> V
     Ok(())
 }
 
-/// Fails if a sampled column would round an integer, or take it for a time.
+/// Fails if a sampled column would round an integer, or give it another meaning.
 pub(super) fn check_integer(number: i64, data_type: &DataType) -> ValueResult<()> {
     let kept = match data_type {
         DataType::Float32 => number as f32 as i128,
         DataType::Float64 => number as f64 as i128,
-        time if time.is_temporal() => return Err(text::invalid(&number.to_string(), time)),
+        other if other.is_temporal() || *other == DataType::Boolean => {
+            return Err(text::invalid(&number.to_string(), other));
+        }
         _ => return Ok(()),
     };
     if kept == number.into() { Ok(()) } else { Err(too_fine(&number.to_string(), data_type)) }
+}
+
+fn prints_as(float: impl ToString, decimal: &str) -> bool {
+    let has_fraction = decimal.contains('.');
+    float.to_string()
+        == if has_fraction { decimal.trim_end_matches('0').trim_end_matches('.') } else { decimal }
 }
 
 /// Returns `true` if a `FLOAT` has exactly this value.

@@ -3,7 +3,7 @@
 use super::{Inferred, values};
 use crate::problem::{PlanResult, refuse};
 use crate::row::{text, types};
-use arrow::datatypes::{DataType, Field};
+use arrow::datatypes::{DataType, Field, Fields};
 use tidegate::prelude::FileSource;
 
 /// Each file in a bucket takes a request before the job can start.
@@ -18,9 +18,10 @@ pub(super) fn infer(path: &str) -> PlanResult<Inferred> {
     let mut inferred = Inferred::default();
     for file in &files {
         for column in &file.columns {
-            let is_taken = |name: &str| name != column.name() && file.columns.find(name).is_some();
             let found = types::nearest(column.data_type()).unwrap_or(DataType::Utf8);
-            if let Some(position) = widen(&mut inferred.columns, column.name(), found, is_taken) {
+            if let Some(position) =
+                widen(&mut inferred.columns, column.name(), found, &file.columns)
+            {
                 let doubt = format!(
                     "the column '{:.80}' of {path} is text, because its files have different types; CAST it, or declare it with CREATE TABLE",
                     column.name()
@@ -38,7 +39,7 @@ pub(super) fn infer(path: &str) -> PlanResult<Inferred> {
             Some(DataType::Int64) => DataType::Int64,
             Some(_) => DataType::Utf8,
         };
-        widen(&mut of_folders, name, found, |_| false);
+        widen(&mut of_folders, name, found, &Fields::empty());
     }
     for column in of_folders {
         if !inferred.columns.iter().any(|stored| stored.name().eq_ignore_ascii_case(column.name()))
@@ -53,15 +54,16 @@ pub(super) fn infer(path: &str) -> PlanResult<Inferred> {
 
 /// Adds a column, or lets the one with its name hold a further type. Returns its position if only text holds both.
 ///
-/// As in the source, the case of a name doesn't matter, unless the same file has taken the other spelling.
+/// As in the source, the case of a name doesn't matter, unless a sibling in the same file has the other spelling.
 fn widen(
     columns: &mut Vec<Field>,
     name: &str,
     found: DataType,
-    is_taken: impl Fn(&str) -> bool,
+    siblings: &Fields,
 ) -> Option<usize> {
-    let is_similar =
-        |column: &Field| column.name().eq_ignore_ascii_case(name) && !is_taken(column.name());
+    let is_similar = |column: &Field| {
+        column.name().eq_ignore_ascii_case(name) && siblings.find(column.name()).is_none()
+    };
     let exact = columns.iter().position(|column| column.name() == name);
     let Some(position) = exact.or_else(|| columns.iter().position(is_similar)) else {
         columns.push(types::column(name, found));
@@ -69,9 +71,28 @@ fn widen(
     };
 
     let known = columns[position].data_type();
-    let merged = values::merge(known, &found);
+    let merged = holding(known, &found);
     let has_clashed =
         merged == DataType::Utf8 && *known != found && !known.is_null() && !found.is_null();
     columns[position].set_data_type(merged);
     has_clashed.then_some(position)
+}
+
+fn holding(known: &DataType, found: &DataType) -> DataType {
+    match (known, found) {
+        (DataType::List(known), DataType::List(found)) => {
+            types::array_of(holding(known.data_type(), found.data_type()))
+        }
+        (DataType::Struct(known), DataType::Struct(found)) => {
+            let mut fields = known.iter().map(|field| (**field).clone()).collect();
+            for field in found {
+                widen(&mut fields, field.name(), field.data_type().clone(), found);
+            }
+            DataType::Struct(fields.into())
+        }
+        (DataType::Float32, whole) | (whole, DataType::Float32) if whole.is_integer() => {
+            DataType::Float64
+        }
+        _ => values::merge(known, found),
+    }
 }

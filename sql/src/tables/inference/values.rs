@@ -58,9 +58,6 @@ pub fn merge(one: &DataType, other: &DataType) -> DataType {
         (DataType::Struct(one), DataType::Struct(other)) => {
             merge_fields(one.iter().chain(other).map(|field| (**field).clone()))
         }
-        (DataType::Float32, whole) | (whole, DataType::Float32) if whole.is_integer() => {
-            DataType::Float64
-        }
         _ => types::common(one, other).unwrap_or(DataType::Utf8),
     }
 }

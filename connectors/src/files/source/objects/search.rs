@@ -9,6 +9,7 @@ use crate::files::source::pattern::{self, OPTIONS, WILDCARDS, is_metadata};
 use crate::files::source::plan::Split;
 use crate::kit::advice::SKIP_FILE;
 use crate::kit::bucket::{Bucket, failure, is_addressable, split_key};
+use crate::mapping::names::warn_once;
 use glob::Pattern;
 use object_store::ObjectMeta;
 use std::collections::{BTreeSet, HashMap};
@@ -52,9 +53,12 @@ fn search(given: &str, inputs: &Inputs, is_followed: bool, visit: &mut Visit<'_>
     let failed = failure("list", given);
     let bucket = Bucket::of(given).map_err(&failed)?;
     let url = tidy_url(given);
+    if !url.contains(['*', '?']) && inputs.skips(url.as_ref()) {
+        return Ok(());
+    }
 
     let is_folder = given.ends_with('/') || split_key(&url).1.is_empty();
-    let head = if is_folder || inputs.skips(url.as_ref()) { Ok(None) } else { bucket.head(&url) };
+    let head = if is_folder { Ok(None) } else { bucket.head(&url) };
     let refusal = match head {
         // Some tools mark a folder with an empty object.
         Ok(Some(object)) if object.size > 0 => {
@@ -69,7 +73,14 @@ fn search(given: &str, inputs: &Inputs, is_followed: bool, visit: &mut Visit<'_>
 
     let folder = literal_folder(&bucket, &url).map_err(&failed)?;
     let has_objects = Wanted::new(&url, folder, inputs.recursive)?.list(&bucket, inputs, visit)?;
-    refusal.filter(|_| !has_objects && !is_followed).map(failed).map_or(Ok(()), Err)
+    match refusal.filter(|_| !has_objects) {
+        Some(_) if is_followed => warn_once(Some(format!(
+            "{url} is followed as a folder, which is empty so far; if it is an object, let these credentials read it"
+        ))),
+        Some(error) => return Err(failed(error)),
+        None => {}
+    }
+    Ok(())
 }
 
 /// Returns the start of a URL that is no pattern. A folder that exists is none, whichever characters it has.
