@@ -112,6 +112,7 @@ impl Tree<'_> {
     }
 
     /// Returns a key as text; `None` for values that can't be keys.
+    #[inline]
     pub fn as_key(&self) -> Option<Cow<'_, str>> {
         match self {
             Tree::Text(text) | Tree::Literal(text) => Some(Cow::Borrowed(text)),

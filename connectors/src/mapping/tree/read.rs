@@ -211,12 +211,12 @@ impl<'t> Reader<'t> {
             visitor.visit_map(Entries { parent: self, entries, fields, renamed, next: 0 })
         };
 
-        let keys: Vec<_> =
-            entries.iter().map(|(key, _)| key.as_key().unwrap_or_default()).collect();
-        if let Some(renamed) = renames::recall(fields, &keys) {
+        let keys = entries.iter().map(|(key, _)| key.as_key().unwrap_or_default());
+        if let Some(renamed) = renames::recall(fields, keys.clone()) {
             return visit(&renamed);
         }
 
+        let keys: Vec<_> = keys.collect();
         let matches =
             FieldNames::within((*self.context.record_fields).clone(), fields).match_names(&keys);
         let renamed = matches.renamed.into();
@@ -332,8 +332,11 @@ impl<'t> Deserializer<'t> for Reader<'t> {
     }
 
     fn deserialize_identifier<V: Visitor<'t>>(self, visitor: V) -> Result<V::Value> {
-        // MessagePack may name fields and variants by their position.
-        Reader { is_key: false, ..self }.text(visitor)
+        match self.tree {
+            Tree::Text(name) => visitor.visit_borrowed_str(name),
+            // MessagePack may name fields and variants by their position.
+            _ => Reader { is_key: false, ..self }.text(visitor),
+        }
     }
 
     fn deserialize_option<V: Visitor<'t>>(self, visitor: V) -> Result<V::Value> {

@@ -23,11 +23,17 @@ thread_local! {
     static KNOWN: RefCell<VecDeque<Known>> = const { RefCell::new(VecDeque::new()) };
 }
 
-pub(super) fn recall(fields: &'static [&'static str], keys: &[Cow<'_, str>]) -> Option<Renames> {
+pub(super) fn recall<'a>(
+    fields: &'static [&'static str],
+    keys: impl Iterator<Item = Cow<'a, str>> + Clone,
+) -> Option<Renames> {
     KNOWN.with_borrow(|known| {
         known
             .iter()
-            .find(|known| std::ptr::eq(known.fields, fields) && known.keys == keys)
+            .find(|known| {
+                std::ptr::eq(known.fields, fields)
+                    && keys.clone().eq(known.keys.iter().map(String::as_str))
+            })
             .map(|known| known.renames.clone())
     })
 }
