@@ -13,7 +13,7 @@ pub const TIME: DataType = Time32(TimeUnit::Millisecond);
 /// The name of the item of an `ARRAY`.
 pub const ITEM: &str = "element";
 
-/// What a script says about a time beyond its type. Checkpoints contain neither.
+/// The precision and the zone that a script declares for a time. Checkpoints contain neither.
 #[derive(Clone)]
 pub struct DeclaredTime {
     /// The names of its column and of the fields around it.

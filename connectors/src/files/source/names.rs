@@ -1,4 +1,4 @@
-//! What the names of files mean: which ones are data, and which ones are the same.
+//! The rules for the names of files: which ones are data, and which ones are the same.
 
 use super::pattern::{OPTIONS, WILDCARDS};
 use crate::mapping::names::warn_once;

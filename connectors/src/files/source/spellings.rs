@@ -16,7 +16,7 @@ const SCHEMES: [&str; 8] = ["s3", "s3a", "s3p", "gs", "abfss", "abfs", "wasbs", 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Root {
     spelling: OsString,
-    /// Where that has led. A link may lead elsewhere in the next run.
+    /// The place to which that has led. A link may lead elsewhere in the next run.
     place: OsString,
 }
 
@@ -47,7 +47,12 @@ impl Root {
                 std::path::absolute(spelling).unwrap_or_default(),
             ],
         };
-        others.iter().map(|other| Root::of(other)).collect()
+
+        // That version kept a doubled slash in the URL of a single object.
+        let mut doubled = self.clone();
+        doubled.spelling.push("//");
+        let guessed = others.iter().map(|other| Root::of(other));
+        guessed.chain(is_object(spelling).then_some(doubled)).collect()
     }
 
     /// Returns the paths that a file below this root has had in the runs with other ones.
@@ -58,5 +63,19 @@ impl Root {
             Some(Path::new(&other.spelling).join(place.strip_prefix(&other.place).ok()?))
         };
         others.iter().filter_map(alias).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn guesses_stay_in_their_store() {
+        let root = Root::of("s3://b/in/*".as_ref());
+        let aliases = root.aliases("s3://b/in/a".as_ref(), &root.guesses().into_iter().collect());
+
+        let texts: Vec<_> = aliases.iter().filter_map(|alias| alias.to_str()).collect();
+        assert_eq!(texts, ["s3://b/in/a", "s3://b//in/a", "s3a://b/in/a", "s3p://b/in/a"]);
     }
 }

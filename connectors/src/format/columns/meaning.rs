@@ -1,4 +1,4 @@
-//! What a file says about a column beyond its type in Arrow.
+//! The meaning that a file gives to a column beyond its type in Arrow.
 
 use crate::mapping::calendar::Calendar;
 use crate::mapping::tree::Spelling;

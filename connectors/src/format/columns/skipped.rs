@@ -19,7 +19,7 @@ type Skipped = BTreeMap<String, usize>;
 pub(crate) struct Converter {
     /// A struct of all columns.
     record: Field,
-    /// The same with optional fields, once a record has skipped one.
+    /// That struct with optional fields, once a record has skipped one.
     optional: Option<Field>,
     /// The fields that are known to skip their empty value.
     checked: BTreeSet<String>,

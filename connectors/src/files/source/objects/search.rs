@@ -147,10 +147,8 @@ impl<'a> Wanted<'a> {
         listed.map_err(failure("list", self.folder))?;
 
         for log in logs {
-            if log
-                .parent()
-                .is_some_and(|table| folders.iter().any(|folder| folder.starts_with(table)))
-            {
+            let table = log.parent().unwrap_or(&log);
+            if folders.iter().any(|folder| folder.starts_with(table)) {
                 warn_of_table(&Path::new(self.folder).join(log));
             }
         }
