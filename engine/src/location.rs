@@ -11,14 +11,23 @@ pub fn split_url(location: &Path) -> Option<(String, &str)> {
     is_scheme.then(|| (scheme.to_ascii_lowercase(), rest))
 }
 
+/// Splits a URL into that of its bucket, and the key.
+#[doc(hidden)]
+pub fn split_key(url: &str) -> (&str, &str) {
+    url.match_indices('/').nth(2).map_or((url, ""), |(at, _)| (&url[..at], &url[at + 1..]))
+}
+
+/// Returns all schemes that Flink has for the object store of one, ours first.
+#[doc(hidden)]
+pub fn equal_schemes(scheme: &str) -> &'static [&'static str] {
+    const STORES: [&[&str]; 3] =
+        [&["s3", "s3a", "s3p"], &["gs"], &["abfss", "abfs", "wasbs", "wasb"]];
+    STORES.into_iter().find(|schemes| schemes.contains(&scheme)).unwrap_or_default()
+}
+
 /// Returns our scheme for any that Flink has for the same object store.
 pub fn bucket_scheme(scheme: &str) -> Option<&'static str> {
-    match scheme {
-        "s3" | "s3a" | "s3p" => Some("s3"),
-        "gs" => Some("gs"),
-        "abfss" | "abfs" | "wasbs" | "wasb" => Some("abfss"),
-        _ => None,
-    }
+    equal_schemes(scheme).first().copied()
 }
 
 /// Returns the path of a `file:` URL of this machine. Other locations stay as they are.

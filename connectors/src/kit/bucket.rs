@@ -13,6 +13,7 @@ use std::ops::{ControlFlow, Range};
 use std::os::unix::fs::FileExt;
 use std::sync::{Arc, LazyLock};
 use tidegate_engine::error::{self, Error};
+use tidegate_engine::location::split_key;
 use tidegate_engine::location::{bucket_scheme, without_login};
 use tidegate_engine::sync::Mutex;
 use tidegate_object_storage::{
@@ -73,11 +74,6 @@ pub(crate) fn explained(words: impl Display, error: &Error) -> Error {
     } else {
         Error::user(message)
     }
-}
-
-/// Splits a URL into that of its bucket, and the key.
-pub(crate) fn split_key(url: &str) -> (&str, &str) {
-    url.match_indices('/').nth(2).map_or((url, ""), |(at, _)| (&url[..at], &url[at + 1..]))
 }
 
 fn key(url: &str) -> io::Result<Key> {

@@ -256,3 +256,15 @@ fn random_tables_go_both_ways() {
     let output = command.arg(program.with_file_name("")).args(["50", "0"]).status();
     assert!(output.unwrap().success());
 }
+
+#[test]
+fn an_infinity_in_a_map_has_the_text_of_the_manual() {
+    let Some(lake) = lake_with(
+        r#"import duckdb
+        duckdb.sql("COPY (SELECT MAP {'a': 'inf'::DOUBLE} AS m) TO 'a.parquet'")"#,
+    ) else {
+        return;
+    };
+
+    assert!(lake.sql("SELECT * FROM 'a.parquet'").stdout.contains(r#"""inf"""#));
+}

@@ -3,7 +3,8 @@
 use crate::lake::{Lake, RECORDS, RECOVERING, assert_fails};
 use crate::proxy::{self, Fate};
 use flate2::read::GzEncoder;
-use integration_tests::processes::{Ended, run_command, sql_program};
+use integration_tests::processes::{Ended, Running, run_command, sql_program};
+use integration_tests::until;
 use std::io::Read;
 
 const ROW: &str = "id,part,text\n0,0,a\n";
@@ -101,6 +102,52 @@ fn a_followed_local_file_keeps_its_position_while_it_is_skipped() {
     std::fs::write(lake.path("in/a"), format!("{ROW}1,0,a\n")).unwrap();
     lake.follow("--from=csv=in --skip=in/a", 1);
     lake.follow("--from=csv=in", 2);
+}
+
+#[test]
+fn a_source_that_reads_once_keeps_its_skips() {
+    let Some(lake) = Lake::new() else { return };
+    lake.finish("--to=csv=in --parallelism=1");
+    let read = "--from=csv=in --to=json=copy --parallelism=1";
+    lake.await_checkpoints(&mut lake.start(&format!("{read} --skip=in/a")), 2);
+
+    assert_fails(lake.run(&format!("{read} {RECOVERING}")), &[r#"skipped files was ["in/a"]"#]);
+    lake.finish(&format!("{read} {RECOVERING} --skip=in/a"));
+    lake.assert_whole("json=copy", RECORDS);
+    lake.finish("--from=csv=gone/*.csv --skip=gone/a.csv --to=json=nothing");
+}
+
+#[test]
+fn the_header_of_the_first_file_that_is_read_is_checked() {
+    let Some(lake) = sql_program().and_then(|_| Lake::new()) else { return };
+    std::fs::write(lake.path("a.csv"), ROW).unwrap();
+    std::fs::write(lake.path("b.csv"), ROW.replace("text", "texts")).unwrap();
+
+    let script = "CREATE TABLE t (id INT, part INT, text STRING)
+        WITH ('connector' = 'filesystem', 'format' = 'csv', 'path' = '*.csv', 'source.skip-files' = 'a.csv'); SELECT * FROM t";
+    assert!(lake.sql(script).stderr.contains("the header of *.csv doesn't fit"));
+}
+
+#[test]
+fn a_parquet_file_without_its_footer_is_explained() {
+    let Some(lake) = Lake::new() else { return };
+    lake.python(
+        "import gzip, os; put('in/a', 0); whole = open('in/a', 'rb').read()
+         with gzip.open('packed', 'wb') as file: file.write(whole)
+         with open('in/b', 'wb') as file: file.write(whole[:20])
+         os.utime('in/b', (0, 0))",
+    );
+
+    assert_fails(lake.run("--from=parquet=packed --to=json=once"), &["compressed with gzip"]);
+    let log = std::fs::File::create(lake.path("log")).unwrap();
+    let _job = Running(
+        lake.held("--from=parquet=in --follow --to=json=copy").stderr(log).spawn().unwrap(),
+    );
+    until("it warns", || {
+        std::fs::read_to_string(lake.path("log"))
+            .unwrap()
+            .contains("in/b is unfinished, and has not grown for a minute")
+    });
 }
 
 /// Returns the answer to a listing. MinIO takes no odd keys, so these tests have stores of their own.

@@ -92,15 +92,16 @@ fn show_time(value: &Value, data_type: &DataType, style: Style) -> String {
 
 /// Reads a field of a table. Unlike `CAST`, it refuses a number that is too large for a float, as all connectors do.
 pub fn parse_field(text: &str, data_type: &DataType) -> ValueResult {
+    // Debezium ends dates and times of day with the zone, too.
+    if data_type.is_temporal()
+        && let Some(time) = text.strip_suffix('Z')
+        && let Ok(value) = parse(time, data_type)
+    {
+        return Ok(value);
+    }
+
     match parse(text, data_type) {
         Ok(Value::Float(number)) if has_overflowed(text, number.0) => Err(invalid(text, data_type)),
-        // Debezium ends dates and times of day with the zone, too.
-        Err(reason)
-            if data_type.is_temporal()
-                && let Some(time) = text.strip_suffix('Z') =>
-        {
-            parse(time, data_type).or(Err(reason))
-        }
         parsed => parsed,
     }
 }

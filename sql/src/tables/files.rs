@@ -182,10 +182,10 @@ impl Files {
         layout: &Layout,
     ) -> PlanResult<FileSource<files::Csv<TableRow>>> {
         let Files { path, format, .. } = self;
-        // The first file may be one that is skipped for its header.
-        if format.has_header.is_none() && self.skipped == Paths::default() {
+        if format.has_header.is_none() {
             inference::check_header(
                 path,
+                self.skipped.clone(),
                 self.encoding.as_deref(),
                 self.skipped_lines as usize,
                 format,

@@ -50,7 +50,12 @@ impl Folder {
 
     /// Fails if the folder can't be listed.
     pub fn check(&self) -> Result {
-        self.starting_with(UNFINISHED).map(drop)
+        match &self.bucket {
+            Some(bucket) => bucket
+                .list(&self.root, None, |_, _| Break(()))
+                .map_err(failure("list", self.root.trim_end_matches('/'))),
+            None => self.starting_with(UNFINISHED).map(drop),
+        }
     }
 
     /// Creates a local folder, and deletes the files that earlier attempts have not finished.

@@ -5,6 +5,7 @@ use super::objects::{expect_local, is_object};
 use super::pattern;
 use super::plan::{Split, list_folder, path_parameter, unreadable};
 use crate::mapping::names::warn_once;
+use serde_json::json;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -113,7 +114,7 @@ impl Inputs {
             }
 
             let mut found = pattern::find_matches(path)?;
-            if found.is_empty() && !is_followed {
+            if found.is_empty() && !is_followed && !self.skipped.concerns(path) {
                 return Err(Error::user(format_args!(
                     "no file matches '{}'; check the path and the pattern",
                     path.display()
@@ -150,10 +151,14 @@ impl Inputs {
     /// it would never read other ones.
     pub(crate) fn parameters(&self) -> StateParameters {
         let paths: BTreeSet<String> = self.paths.iter().map(|path| path_parameter(path)).collect();
+        let skipped: BTreeSet<String> = self.skipped.entries().map(path_parameter).collect();
 
         StateParameters::default()
             .fixed("input", Vec::from_iter(paths).join(", "))
             .fixed("recursion into folders", self.recursive)
+            .changeable("list of skipped files", json!(skipped), move |saved| {
+                serde_json::from_str(saved).is_ok_and(|saved| skipped.is_superset(&saved))
+            })
     }
 }
 

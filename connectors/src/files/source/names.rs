@@ -43,9 +43,8 @@ pub(super) fn tidy_path(path: &str) -> String {
 
 #[cfg(feature = "s3")]
 pub(crate) fn tidy_url(url: &str) -> String {
-    let (scheme, rest) = url.split_once("://").unwrap_or_default();
-    let (bucket, key) = rest.split_once('/').unwrap_or((rest, ""));
-    format!("{scheme}://{bucket}/{}", tidy_path(key)).trim_end_matches('/').to_owned()
+    let (bucket, key) = tidegate_engine::location::split_key(url);
+    format!("{bucket}/{}", tidy_path(key)).trim_end_matches('/').to_owned()
 }
 
 /// Returns the same path for all schemes of a store, and with or without `./`.
@@ -76,11 +75,19 @@ impl FileSet {
         }
     }
 
+    pub fn entries(&self) -> impl Iterator<Item = &Path> {
+        self.0.iter().map(|(entry, _)| entry.as_path())
+    }
+
+    /// Returns `true` if an entry may include a file of this input.
+    pub fn concerns(&self, input: &Path) -> bool {
+        self.entries().any(|entry| may_overlap(entry, input))
+    }
+
     /// Returns `true` if an entry may include a file of these inputs. Warns of each one that can't.
     pub fn check_against(&self, inputs: &[PathBuf]) -> bool {
-        let entries = self.0.iter().map(|(entry, _)| entry);
         let (related, others): (Vec<_>, Vec<_>) =
-            entries.partition(|entry| inputs.iter().any(|input| may_overlap(entry, input)));
+            self.entries().partition(|entry| inputs.iter().any(|input| may_overlap(entry, input)));
 
         for entry in others {
             warn_once(Some(format!(

@@ -21,6 +21,10 @@ pub(super) fn is_pattern(path: &Path) -> bool {
     path.to_string_lossy().contains(WILDCARDS) && fs::symlink_metadata(path).is_err()
 }
 
+pub(super) fn last_existing_folder(path: &Path) -> &Path {
+    path.ancestors().find(|folder| folder.is_dir()).unwrap_or(Path::new(""))
+}
+
 /// Returns the existing files and folders that match a pattern, in the order of their paths.
 pub(super) fn find_matches(pattern: &Path) -> Result<Vec<PathBuf>> {
     let invalid = |why: &dyn std::fmt::Display| {
@@ -31,7 +35,7 @@ pub(super) fn find_matches(pattern: &Path) -> Result<Vec<PathBuf>> {
     };
 
     // A folder that exists is no pattern either.
-    let root = pattern.ancestors().find(|folder| folder.is_dir()).unwrap_or(Path::new(""));
+    let root = last_existing_folder(pattern);
     let below = pattern.strip_prefix(root).unwrap_or(pattern);
     let text = below.to_str().ok_or_else(|| invalid(&"it is not UTF-8"))?;
 

@@ -1,6 +1,6 @@
 //! Lists files and divides them into splits.
 
-use super::names::is_data;
+use super::names::{is_data, plain_spelling};
 use super::objects::{Version, is_object};
 use super::read_options::ReadOptions;
 use super::source_file::SourceFile;
@@ -13,7 +13,7 @@ use crate::kit::advice::{ENCODING, SKIP_FILE, TRUST_FILE};
 use std::collections::{BTreeSet, HashSet};
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fmt, fs, io};
 use tidegate_engine::error::{Error, Result};
@@ -108,11 +108,7 @@ pub(crate) fn path_parameter(path: &Path) -> String {
         return path.to_string_lossy().trim_end_matches('/').to_owned();
     }
 
-    path.components()
-        .filter(|part| *part != Component::CurDir)
-        .collect::<PathBuf>()
-        .display()
-        .to_string()
+    plain_spelling(path).display().to_string()
 }
 
 /// Returns the data files in a folder, in the order of their paths.

@@ -5,12 +5,12 @@
 
 use super::names::plain_spelling;
 use super::objects::is_object;
+use super::pattern::last_existing_folder;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
-
-const SCHEMES: [&str; 8] = ["s3", "s3a", "s3p", "gs", "abfss", "abfs", "wasbs", "wasb"];
+use tidegate_engine::location::{equal_schemes, split_key, split_url};
 
 /// A bucket or a local folder. Checkpoints store it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -24,11 +24,11 @@ impl Root {
     /// Returns the bucket of an input, or the last folder of its path that exists.
     pub fn of(input: &Path) -> Self {
         if is_object(input) {
-            let bucket = Vec::from_iter(input.to_string_lossy().split('/').take(3)).join("/");
+            let (bucket, _) = split_key(input.to_str().unwrap_or_default());
             return Root { place: plain_spelling(bucket.as_ref()).into(), spelling: bucket.into() };
         }
 
-        let folder = input.ancestors().find(|folder| folder.is_dir()).unwrap_or(Path::new(""));
+        let folder = last_existing_folder(input);
         let place = Path::new(".").join(folder).canonicalize().unwrap_or_default();
         Root { spelling: folder.into(), place: place.into() }
     }
@@ -36,8 +36,11 @@ impl Root {
     /// Returns the usual spellings, for checkpoints of version 0.1.1, which don't tell theirs.
     pub fn guesses(&self) -> Vec<Root> {
         let spelling = Path::new(&self.spelling);
-        let others: Vec<PathBuf> = match spelling.to_str().and_then(|url| url.split_once("://")) {
-            Some((_, bucket)) => SCHEMES.map(|scheme| format!("{scheme}://{bucket}").into()).into(),
+        let others: Vec<PathBuf> = match split_url(spelling) {
+            Some((scheme, bucket)) => equal_schemes(&scheme)
+                .iter()
+                .map(|scheme| format!("{scheme}://{bucket}").into())
+                .collect(),
             None => vec![
                 "".into(),
                 ".".into(),

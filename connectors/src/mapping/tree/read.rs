@@ -146,13 +146,6 @@ impl<'t> Reader<'t> {
         visit_float(number, visitor)
     }
 
-    fn any_float<V: Visitor<'t>>(self, number: f64, visitor: V) -> Result<V::Value> {
-        if self.prefers_text && !number.is_finite() {
-            return visitor.visit_str(&number.to_string().replace("inf", "Infinity"));
-        }
-        visit_float(number, visitor)
-    }
-
     fn text<V: Visitor<'t>>(self, visitor: V) -> Result<V::Value> {
         match self.single().tree {
             Tree::Text(text) => visitor.visit_borrowed_str(fitted_to::<V::Value>(text)),
@@ -256,8 +249,8 @@ impl<'t> Deserializer<'t> for Reader<'t> {
             Tree::Integer(number) | Tree::Unscaled(number, _) => {
                 self.plain_integer(*number, visitor)
             }
-            Tree::Float(number) => self.any_float((*number).into(), visitor),
-            Tree::Double(number) => self.any_float(*number, visitor),
+            Tree::Float(number) => visit_float((*number).into(), visitor),
+            Tree::Double(number) => visit_float(*number, visitor),
             Tree::Literal(text) => self.literal(text, visitor),
             Tree::Text(text) => visitor.visit_borrowed_str(text),
             Tree::Bytes(bytes) => self.context.budget.visit_bytes(bytes, visitor),

@@ -117,7 +117,7 @@ impl Cell<'_> {
     fn would_cut(self, text: &str) -> bool {
         let word = text.trim_ascii();
         match &self.column.data_type {
-            DataType::Date32 => time::parse_leniently(word).is_some_and(|at| at % DAY_MICROS != 0),
+            DataType::Date32 => exact::has_time_of_day(word),
             number if number.is_numeric() => text::is_code(word),
             _ => false,
         }

@@ -11,9 +11,7 @@ pub(super) fn check_text(text: &str, column: &Column, exactness: Exactness) -> V
     let is_cut = match data_type {
         _ if exactness == Exactness::Rounding => false,
         DataType::Decimal128(_, scale) => places(text) > i64::from(*scale),
-        DataType::Date32 => {
-            text.contains(':') && time::parse_leniently(text).is_some_and(|at| at % DAY_MICROS != 0)
-        }
+        DataType::Date32 => has_time_of_day(text),
         _ if exactness == Exactness::Declared => false,
         DataType::Timestamp(..) | DataType::Time32(_) => {
             places(text) > 6 - i64::from(time::resolution(data_type).ilog10())
@@ -29,6 +27,12 @@ pub(super) fn check_text(text: &str, column: &Column, exactness: Exactness) -> V
         return Err(too_fine(text, data_type));
     }
     Ok(())
+}
+
+/// Returns `true` for a time that is not midnight. A plain date is not parsed for that.
+pub(super) fn has_time_of_day(text: &str) -> bool {
+    text.len() > "2026-03-01".len()
+        && time::parse_leniently(text).is_some_and(|at| at % DAY_MICROS != 0)
 }
 
 /// Fails if a sampled column would round an integer, or give it another meaning.

@@ -9,12 +9,13 @@ use crate::tables::format::Format;
 use arrow::datatypes::DataType;
 use csv::StringRecord;
 use tidegate::prelude::*;
-use tidegate_connectors::files::{self, format::Bad};
+use tidegate_connectors::files::{self, Paths, format::Bad};
 use tidegate_connectors::format::text::{declared_separator, most_used_separator};
 
 /// Refuses a declared table whose first file has a header that lacks a few of its columns, which is most likely a typo.
 pub fn check_header(
     path: &str,
+    skipped_files: Paths,
     encoding: Option<&str>,
     skipped: usize,
     format: &Format,
@@ -24,7 +25,7 @@ pub fn check_header(
     let files = if is_pipe(path) {
         Vec::new()
     } else {
-        first_lines(path, encoding, skipped.min(SAMPLE_ROWS) + 2).unwrap_or_default()
+        first_lines(path, skipped_files, encoding, skipped.min(SAMPLE_ROWS) + 2).unwrap_or_default()
     };
     let (_, records) = split(files.concat().get(skipped..).unwrap_or_default(), format.delimiter);
     let Some(header) = records.first() else { return Ok(()) };
@@ -71,8 +72,15 @@ impl files::Format for MarkedLines {
 }
 
 /// Returns the first `count` lines at a path, file by file.
-fn first_lines(path: &str, encoding: Option<&str>, count: usize) -> PlanResult<Vec<Vec<String>>> {
-    let source = FileSource::with_format(MarkedLines::default(), path).on_error(OnError::Skip);
+fn first_lines(
+    path: &str,
+    skipped: Paths,
+    encoding: Option<&str>,
+    count: usize,
+) -> PlanResult<Vec<Vec<String>>> {
+    let source = FileSource::with_format(MarkedLines::default(), path)
+        .skip_files(skipped)
+        .on_error(OnError::Skip);
     let source = encoding.into_iter().fold(source, FileSource::encoding);
     let lines = first_records(path, source, count)?;
 
@@ -107,7 +115,7 @@ fn split(lines: &[String], delimiter: Option<u8>) -> (u8, Vec<StringRecord>) {
 }
 
 pub(super) fn infer(path: &str, format: &mut Format) -> PlanResult<Inferred> {
-    let lines = first_lines(path, None, SAMPLE_ROWS)?;
+    let lines = first_lines(path, Paths::default(), None, SAMPLE_ROWS)?;
     let mut files: Vec<_> = lines.iter().map(|lines| split(lines, None)).collect();
     files.retain(|(_, records)| !records.is_empty());
     format.has_header = Some(true);

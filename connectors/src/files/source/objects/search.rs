@@ -8,7 +8,7 @@ use crate::files::source::names::{
 use crate::files::source::pattern::{self, OPTIONS, WILDCARDS, is_metadata};
 use crate::files::source::plan::Split;
 use crate::kit::advice::SKIP_FILE;
-use crate::kit::bucket::{Bucket, failure, is_addressable, split_key};
+use crate::kit::bucket::{Bucket, failure, is_addressable};
 use crate::mapping::names::warn_once;
 use glob::Pattern;
 use object_store::ObjectMeta;
@@ -17,6 +17,7 @@ use std::io::{self, ErrorKind};
 use std::ops::ControlFlow::{Break, Continue};
 use std::path::{Path, PathBuf};
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::location::split_key;
 
 /// Takes the URL and the description of an object.
 type Visit<'a> = dyn FnMut(&str, ObjectMeta) + Send + 'a;

@@ -7,10 +7,11 @@ use serde_json::Value;
 
 const WORD: &[u8] = b"__debezium_unavailable_value";
 
-/// The word in JSON: as text, in Base64, and in an array of UUIDs.
-const TEXTS: [&str; 3] = [
+/// The word in JSON: as text, in Base64, as the start of bytes, and in an array of UUIDs.
+const TEXTS: [&str; 4] = [
     r#""__debezium_unavailable_value"#,
     r#""X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==""#,
+    "[95,95,100,101,98,101,122,105,117,109,95,117,110,97,118,97,",
     r#"["b68a35a7-17ad-35b3-af2a-ae46edb4545a"]"#,
 ];
 
