@@ -14,18 +14,22 @@ use crate::{logging, stdout};
 use clap::Parser;
 use settings::{configure, discard_after, job_settings, run_settings};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use submission::end_process;
+use tidegate_actors::checkpointing::Checkpointing;
 use tidegate_actors::cluster_client::MasterRole;
 use tidegate_actors::offline::create_savepoint;
 use tidegate_actors::remote::{Assignment, WorkerSettings, serve};
 use tidegate_actors::runner::{JobResult, LocalRunner, RunSettings, RunningJob};
 use tidegate_engine::api::{ActorGraph, DataStream, Upstream, from_source};
+use tidegate_engine::checkpoint::{CheckpointSettings, RestartStrategy};
 use tidegate_engine::error::{Error, ErrorKind, Result};
 use tidegate_engine::graph::JobSettings;
 use tidegate_engine::job::{GraphBuilder, GraphError, GraphRef, Job};
 use tidegate_engine::source::{Source, SourceGate};
+use tidegate_engine::testing::MemoryStorage;
 
 /// Environment variable with the name of the job, which overrides the one in the program. `tidegate run --name` sets it.
 pub const JOB_NAME_VARIABLE: &str = tidegate_actors::cluster_client::JOB_NAME_VARIABLE;
@@ -386,7 +390,31 @@ impl StreamEnv {
             )));
         }
 
+        let is_alone = self.run.workers.is_none()
+            && self.run.checkpointing.is_none()
+            && self.args.checkpoints.restore.is_none();
+        if is_alone && graph.settings.checkpoints.is_none() && graph.has_mirror() {
+            return self.start_with_volatile_checkpoints(name);
+        }
         self.runner(name)?.start(graph)
+    }
+
+    /// Starts a mirror that has no folder for checkpoints. Its sinks need them to commit, and its source to hear of that.
+    fn start_with_volatile_checkpoints(&self, name: &str) -> Result<RunningJob> {
+        tracing::warn!(
+            "this job keeps its checkpoints in memory, so each start reads all rows again; set --checkpoint-dir"
+        );
+        let checkpoints = Some(CheckpointSettings::every(Duration::from_secs(1)));
+        let graph = self
+            .graph
+            .finish(&job_name(name), JobSettings { checkpoints, ..self.settings.clone() })?;
+
+        let mut checkpointing = Checkpointing::new(Arc::new(MemoryStorage::default()));
+        checkpointing.restart = RestartStrategy::None;
+        // Its files have no times, so those of a pending checkpoint would look like old orphans.
+        checkpointing.retention.orphan_age = Duration::MAX;
+        let run = RunSettings { checkpointing: Some(checkpointing), ..self.run.clone() };
+        LocalRunner::new(run).start(graph.with_volatile_checkpoints())
     }
 
     /// Runs the job until it ends. With `--plan`, prints its plan instead. If a signal stops the job with a savepoint

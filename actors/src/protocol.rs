@@ -8,6 +8,7 @@ use actix::prelude::*;
 use serde::{Deserialize, Serialize};
 use std::sync::{Arc, OnceLock};
 use tidegate_engine::channel::{EdgeId, Message as EdgeMessage};
+use tidegate_engine::checkpoint::marks::Round;
 use tidegate_engine::checkpoint::{
     Barrier, Event, HandoverNotice, Notice, SavepointKind, SubtaskFile, SubtaskRef,
 };
@@ -69,6 +70,8 @@ pub struct TriggerCheckpoint {
     pub target: CheckpointLocation,
     /// The time of the trigger.
     pub at: Timestamp,
+    /// The marks that are in force.
+    pub marks: Vec<Round>,
 }
 
 /// Reports a checkpoint event of a subtask to the coordinator.

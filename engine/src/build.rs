@@ -12,6 +12,7 @@ use crate::checkpoint::{
     CheckpointId, INPUT_IDS, Identity, Participant, RestoredJob, SPLITS, StateVisitor,
 };
 use crate::clock::Clock;
+use crate::copies::{Copies, MarkSender, Receiver};
 use crate::error::{Error, Result};
 use crate::exchange::{ChannelStateDescriptor, EdgeParallelism, Ends, StreamPartitioner};
 use crate::flow::StageControl;
@@ -38,6 +39,7 @@ use std::sync::Arc;
 
 /// The environment of one subtask while its chain is built, from its sink to its source.
 pub struct BuildContext {
+    pub(crate) copies: Arc<Copies>,
     /// The job.
     pub job: Arc<JobGraph>,
     /// The subtask's number.
@@ -98,6 +100,7 @@ impl BuildContext {
         waker: Waker,
     ) -> Self {
         BuildContext {
+            copies: Arc::default(),
             job,
             me,
             clock,
@@ -333,6 +336,25 @@ impl OpenContext<'_> {
     pub fn has_old_rows(&self) -> bool {
         let job = &self.build.job;
         has_old_rows(&job.operators, &job.vertices, &job.edges, job.vertex_of(self.operator))
+    }
+
+    /// Returns those who keep the records of a source that follows tables, and its way to send them marks.
+    #[doc(hidden)]
+    pub fn receivers(&self) -> (Vec<Receiver>, MarkSender) {
+        let BuildContext { copies, job, begun, participant, .. } = self.build;
+        (copies.receivers(self.operator, job, &begun.0), MarkSender::new(participant.clone()))
+    }
+
+    /// Returns `true` if the operator keeps the rows of such a source.
+    #[doc(hidden)]
+    pub fn gets_marks(&self) -> bool {
+        self.build.copies.keeps_rows_of_table(self.operator, &self.build.job)
+    }
+
+    /// Returns `true` if the job's checkpoints end with its process.
+    #[doc(hidden)]
+    pub fn has_volatile_checkpoints(&self) -> bool {
+        self.build.copies.has_volatile_checkpoints
     }
 
     /// Returns `true` while a handover checks, tries or loads the job beside the run that does the real work. Sinks are not

@@ -31,6 +31,7 @@ pub mod index;
 mod keyed;
 pub mod load;
 pub mod lookup;
+pub mod marks;
 pub mod metadata;
 mod ownership;
 mod parameters;

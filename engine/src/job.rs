@@ -13,6 +13,7 @@ pub use views::{LetterChoice, LetterStore, StateView, Views};
 use crate::build::{Begun, BuildContext};
 use crate::channel::{EdgeId, Wire};
 use crate::checkpoint::{RestoredJob, SavedParameters};
+use crate::copies::Copies;
 use crate::error::{Error, Result};
 use crate::graph::{JobGraph, OperatorId, SOURCE_KIND, TaskId};
 use crate::sink::{JobRun, OutputLock};
@@ -58,6 +59,7 @@ pub struct Job {
     has_exclusive_source: bool,
     resumption: Resumption,
     views: Arc<Views>,
+    copies: Arc<Copies>,
 }
 
 impl Deref for Job {
@@ -83,6 +85,7 @@ impl Job {
     /// Builds the chain of one subtask of a task.
     pub fn build(&self, task: TaskId, context: &mut BuildContext) -> Result<Box<dyn Head>> {
         context.task = Some(task);
+        context.copies = self.copies.clone();
         let head = (self.factories[task.0 as usize])(context)?;
         context.check_sides().map(|()| head)
     }
@@ -180,6 +183,19 @@ impl Job {
     pub fn allows_trial(&self) -> bool {
         // A trial would take the records of a source without replay away from the present run.
         self.forgetful.is_empty() && !self.has_exclusive_source
+    }
+
+    /// Returns `true` if a sink applies the changes of a source that follows tables. That takes checkpoints.
+    #[doc(hidden)]
+    pub fn has_mirror(&self) -> bool {
+        self.copies.has_mirror()
+    }
+
+    /// Tells the sources that the job's checkpoints end with its process.
+    #[doc(hidden)]
+    pub fn with_volatile_checkpoints(mut self) -> Self {
+        Arc::make_mut(&mut self.copies).has_volatile_checkpoints = true;
+        self
     }
 
     /// Describes the first operator that keeps the job in its region, such as `sink 'totals' writes files`.

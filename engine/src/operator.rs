@@ -6,6 +6,7 @@
 
 use crate::build::OpenContext;
 use crate::channel::{AnyBatch, EdgeId, Message, Outbox, Signal};
+use crate::checkpoint::marks::Mark;
 use crate::checkpoint::{CheckpointId, StateParameters, StateVisitor};
 use crate::error::Result;
 use crate::stage::Collector;
@@ -161,6 +162,12 @@ pub trait Operator<In>: Sized + 'static {
     /// taken. Idleness is held back meanwhile. The subtask sleeps until its waker is called or a timer is due.
     fn awaits(&self) -> bool {
         false
+    }
+
+    /// Takes a step of a [reading](crate::copies), at a barrier.
+    #[doc(hidden)]
+    fn mark(&mut self, _mark: &Mark) -> Result {
+        Ok(())
     }
 
     /// Announces the checkpoint for which [`Operator::state`] is called next.

@@ -4,6 +4,7 @@
 //! implements [`TwoPhaseCommit`] if its output must stay invisible until a checkpoint covers it.
 
 mod lock;
+mod reading;
 mod recovery;
 mod stage;
 mod two_phase;
@@ -14,7 +15,9 @@ pub use stage::SinkStage;
 pub use two_phase::{TwoPhaseCommit, committables};
 
 use crate::build::OpenContext;
+use crate::checkpoint::marks::Step;
 use crate::checkpoint::{StateParameters, StateVisitor};
+use crate::copies::Mirror;
 use crate::error::Result;
 use crate::time::Timestamp;
 
@@ -82,6 +85,12 @@ pub trait Sink<T>: Send + Sync + 'static {
         false
     }
 
+    /// Describes its table, if its writers take [marks](SinkWriter::mark). `begun` is the result of its recovery, and empty before.
+    #[doc(hidden)]
+    fn mirror(&self, _begun: &[u8]) -> Option<Mirror> {
+        None
+    }
+
     /// Opens the writer of one subtask.
     fn open(&self, context: &mut OpenContext<'_>) -> Result<Self::Writer>;
 }
@@ -128,6 +137,13 @@ pub trait SinkWriter<T>: 'static {
     /// for. The same call saves it, right after [`SinkWriter::flush`], and loads it into a new writer. It can't have
     /// keyed state.
     fn state(&mut self, _state: &mut StateVisitor<'_>) -> Result {
+        Ok(())
+    }
+
+    /// Takes a step of a [reading](crate::copies). `Begin` comes first in its epoch, and again after a restore; the others
+    /// come last. Only one subtask gets `Sweep`, and deletes for all.
+    #[doc(hidden)]
+    fn mark(&mut self, _step: Step, _reading: u64) -> Result {
         Ok(())
     }
 

@@ -79,6 +79,12 @@ pub trait Source: Send + Sync + 'static {
         true
     }
 
+    /// Returns `true` if it tells the [copies](crate::copies) of its tables when it reads those again.
+    #[doc(hidden)]
+    fn follows_tables(&self) -> bool {
+        false
+    }
+
     /// Returns `true` if the source reads data that only its region has. Its job never moves to another region.
     fn is_region_bound(&self) -> bool {
         false

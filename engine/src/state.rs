@@ -21,6 +21,7 @@ mod tests;
 mod timers;
 mod tracked;
 mod ttl;
+mod unseen;
 mod value;
 
 pub use backed::BackedTable;
@@ -37,4 +38,5 @@ pub use table::KeyTable;
 pub use timers::{Timer, Timers};
 pub(crate) use timers::{TimerFormat, TimerQueue};
 pub use ttl::{Expiring, Forever, Lifetime, StateTtl};
+pub use unseen::Unseen;
 pub use value::ValueState;

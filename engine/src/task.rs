@@ -13,6 +13,7 @@ use queues::{InputQueues, QueuedBatch};
 
 use crate::channel::{EdgeId, Message, Outbox};
 use crate::checkpoint::lookup::{Lookup, StateAnswer, StateQuery};
+use crate::checkpoint::marks::{Mark, Round};
 use crate::checkpoint::{
     Barrier, BarrierKind, CheckpointId, HandoverNotice, Notice, Participant, StateVisitor,
     TaskStateSnapshot,
@@ -387,6 +388,16 @@ impl Subtask {
     /// Returns `true` if a source or sink has waited for a checkpoint since the last call.
     pub fn take_checkpoint_request(&mut self) -> bool {
         self.participant.take_checkpoint_request()
+    }
+
+    /// Returns the mark that the source has sent since the last call.
+    pub fn take_mark(&mut self) -> Option<Mark> {
+        self.participant.marks().outgoing.take()
+    }
+
+    /// Takes the marks that the trigger of a checkpoint carries.
+    pub fn hear_marks(&mut self, trigger: Barrier, rounds: &[Round]) {
+        self.participant.marks().hear(trigger.id, rounds);
     }
 
     /// Returns `true` once all output that the job's last checkpoint covers is committed.

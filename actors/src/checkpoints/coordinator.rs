@@ -222,8 +222,12 @@ impl CheckpointCoordinator {
         match action {
             Action::Trigger(barrier) => {
                 let target = self.target(barrier.id, barrier.kind);
-                let order =
-                    Order::Trigger(TriggerCheckpoint { barrier, target, at: self.clock.now() });
+                let order = Order::Trigger(TriggerCheckpoint {
+                    barrier,
+                    target,
+                    at: self.clock.now(),
+                    marks: self.core.marks().to_vec(),
+                });
                 failpoint!("coordinator::before_trigger");
                 self.directory.order_all(&order);
                 failpoint!("coordinator::after_trigger");

@@ -14,6 +14,7 @@ use tidegate_engine::build::Begun;
 use tidegate_engine::channel::WireBarrier;
 use tidegate_engine::checkpoint::codec::{decode, encode_into};
 use tidegate_engine::checkpoint::lookup::{StateAnswer, StateQuery};
+use tidegate_engine::checkpoint::marks::Round;
 use tidegate_engine::checkpoint::{HandoverNotice, KeyPlacement, Notice, Rehearsal, SavedGroups};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::graph::{JobGraph, TaskId};
@@ -128,7 +129,13 @@ pub(crate) struct WorkerState {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum WireOrder {
     Start,
-    Trigger { barrier: WireBarrier, storage: String, folder: String, at: Timestamp },
+    Trigger {
+        barrier: WireBarrier,
+        storage: String,
+        folder: String,
+        at: Timestamp,
+        marks: Vec<Round>,
+    },
     Notify(Notice),
     Handover(HandoverNotice),
     EndInput,
@@ -146,6 +153,7 @@ impl From<Order> for WireOrder {
                 storage: trigger.target.storage.permanent_location(""),
                 folder: trigger.target.folder,
                 at: trigger.at,
+                marks: trigger.marks,
             },
             Order::Notify(notice) => WireOrder::Notify(notice),
             Order::Handover(notice) => WireOrder::Handover(notice),
@@ -177,11 +185,12 @@ impl Storages {
     pub fn decode_order(&mut self, order: WireOrder) -> Result<Order> {
         Ok(match order {
             WireOrder::Start => Order::Start,
-            WireOrder::Trigger { barrier, storage, folder, at } => {
+            WireOrder::Trigger { barrier, storage, folder, at, marks } => {
                 Order::Trigger(TriggerCheckpoint {
                     barrier: barrier.into(),
                     target: CheckpointLocation { storage: self.open(&storage)?, folder },
                     at,
+                    marks,
                 })
             }
             WireOrder::Notify(notice) => Order::Notify(notice),

@@ -92,9 +92,13 @@ impl SubtaskActor {
     pub(super) fn trigger(&mut self, trigger: TriggerCheckpoint, ctx: &mut Context<Self>) {
         let barrier = trigger.barrier;
         if let Some(checkpoints) = &mut self.checkpoints {
+            let marks = trigger.marks.clone();
             checkpoints.trigger(trigger);
             failpoint!("subtask::before_barrier");
-            self.call_between_steps(ctx, |subtask| subtask.trigger(barrier));
+            self.call_between_steps(ctx, |subtask| {
+                subtask.hear_marks(barrier, &marks);
+                subtask.trigger(barrier)
+            });
             failpoint!("subtask::after_barrier");
         }
     }

@@ -135,6 +135,9 @@ impl SubtaskCheckpointCoordinator {
         if subtask.take_checkpoint_request() {
             self.request_checkpoint();
         }
+        if let Some(mark) = subtask.take_mark() {
+            self.coordinator.do_send(CheckpointEvent(Event::MarkSent { subtask: self.me, mark }));
+        }
 
         if subtask.take_save_progress() {
             self.progress.advance(Evidence::Seen);

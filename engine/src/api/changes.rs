@@ -8,11 +8,12 @@ use crate::aggregator::{Aggregator, Retract, Top};
 use crate::change::Change;
 use crate::channel::Record;
 use crate::checkpoint::Key;
+use crate::copies::Role;
 use crate::exchange::Keyed;
 use crate::graph::{GROUPS_KIND, LATEST_KIND, OLD_ROWS_KIND, TOP_KIND};
 use crate::key_check::{KeyCheck, KeyOf};
 use crate::operators::{
-    FilterRows, GroupAggregate, Latest, Map, OldRows, Rule, Selection, SplitByGroup,
+    FilterRows, GroupAggregate, Identity, Latest, Map, OldRows, Rule, Selection, SplitByGroup,
 };
 use crate::time::millis;
 use serde::Serialize;
@@ -37,6 +38,27 @@ impl<K: 'static, T: 'static, U: Upstream<Out = Change<K, T>>> DataStream<Change<
         T: Record + Clone,
     {
         self.key_by(|change| change.key.clone()).install(OLD_ROWS_KIND, OldRows::new())
+    }
+
+    /// Promises that all these changes come from one table of a source with several. If that table must be read again, as
+    /// after a dropped partition, the others are then left alone.
+    ///
+    /// ```
+    /// use tidegate::{prelude::*, testing};
+    ///
+    /// let orders = testing::run(1, |env| {
+    ///     env.source("shop", Values::new([("orders", Change::upsert(7, 30)), ("stock", Change::delete(7))]))
+    ///         .filter_map(|(table, change)| (table == "orders").then_some(change))
+    ///         .rows_of("orders")
+    /// })?;
+    /// assert_eq!(orders.values(), [Change::upsert(7, 30)]);
+    /// # Ok::<(), Error>(())
+    /// ```
+    pub fn rows_of(
+        self,
+        table: &str,
+    ) -> DataStream<Change<K, T>, impl Upstream<Out = Change<K, T>> + use<K, T, U>> {
+        self.install("rows_of", Identity).with_role(Role::RowsOf(table.to_owned()))
     }
 
     /// Applies a function to both versions of each row. It must always give the same result for the same row.

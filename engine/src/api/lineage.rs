@@ -45,7 +45,7 @@ impl Lineage {
         };
 
         match kind {
-            PASS_KIND | "inspect" | "sampled" | "map_rows" | "filter_rows" => self,
+            PASS_KIND | "inspect" | "sampled" | "map_rows" | "rows_of" | "filter_rows" => self,
             SORT_KIND => Lineage { is_sorted: true, ..self },
             WATERMARKS_KIND | ALIGNED_KIND => Lineage { is_sorted: false, ..self },
             OLD_ROWS_KIND | LATEST_KIND | TOP_KIND | GROUPS_KIND => {

@@ -2,6 +2,7 @@
 
 use super::stream::DataStream;
 use super::upstream::Upstream;
+use crate::copies::Role;
 use crate::graph::OperatorId;
 use crate::job::Views;
 use crate::operators::Sampled;
@@ -30,6 +31,13 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
     #[doc(hidden)]
     pub fn hidden(self) -> Self {
         self.graph.edit(|g| g.operator_mut(self.position.operator).is_hidden = true);
+        self
+    }
+
+    /// Tells what the last operator does with the rows of a table.
+    #[doc(hidden)]
+    pub fn with_role(self, role: Role) -> Self {
+        self.graph.edit(|g| g.copies.roles.insert(self.position.operator, role));
         self
     }
 

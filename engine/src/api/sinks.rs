@@ -5,6 +5,7 @@ use super::stream::{DataStream, GraphPosition};
 use super::upstream::{StageFactory, Upstream};
 use crate::build::BuildContext;
 use crate::checkpoint::RestoredJob;
+use crate::copies::Role;
 use crate::error::{Error, Result};
 use crate::graph::{JobGraph, OperatorId, SINK_KIND};
 use crate::job::{GraphRef, RegionBound};
@@ -29,6 +30,7 @@ pub(super) fn enter_sink<T: Send + 'static, S: Sink<T>>(
     let checked = sink.clone();
     let locked = sink.clone();
     let recovered = sink.clone();
+    let described = sink.clone();
 
     graph.edit(|g| {
         if let Some(instead) = checked.local_only() {
@@ -36,6 +38,11 @@ pub(super) fn enter_sink<T: Send + 'static, S: Sink<T>>(
         }
         if checked.is_region_bound() {
             g.set_region_bound(operator, RegionBound::Sink);
+        }
+        if !described.keeps_dead_letters() {
+            g.copies
+                .roles
+                .insert(operator, Role::Writes(Arc::new(move |begun| described.mirror(begun))));
         }
         g.resumption.add_parameters(operator, checked.state_parameters());
         g.add_check(operator, Arc::new(move || checked.check()));

@@ -2,6 +2,7 @@
 
 use super::sealed::Sealed;
 use crate::build::{BuildContext, Prototype};
+use crate::copies::Role;
 use crate::error::Result;
 use crate::graph::{OperatorId, TaskId};
 use crate::job::{GraphRef, RegionBound};
@@ -54,6 +55,9 @@ impl<S: Source> Upstream for FromSource<S> {
 
         graph.edit(|g| {
             g.has_exclusive_source |= !checked.allows_trial();
+            if checked.follows_tables() {
+                g.copies.roles.insert(operator, Role::FollowsTables);
+            }
             if !checked.replayable() {
                 g.set_not_replayable(operator);
             }

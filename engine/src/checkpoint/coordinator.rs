@@ -19,6 +19,7 @@ mod tests;
 
 use super::barrier::{BarrierKind, CheckpointId};
 use super::history::CheckpointHistory;
+use super::marks::{Round, Rounds};
 use super::protocol::{Action, Event, RequestId, SavepointKind, SubtaskRef};
 use super::settings::CheckpointSettings;
 use crate::time::Timestamp;
@@ -90,6 +91,7 @@ pub struct Coordinator<F> {
     pause_until: Timestamp,
     /// `true` if a user requested a checkpoint that is not triggered yet. It waits for no interval and no pause.
     checkpoint_requested: bool,
+    marks: Rounds,
     /// The earliest time for a retry of the last checkpoint.
     retry_at: Timestamp,
     /// `true` once a savepoint is complete with which a user stopped the job.
@@ -131,6 +133,7 @@ impl<F: Clone> Coordinator<F> {
             due,
             pause_until: Timestamp::MIN,
             checkpoint_requested: false,
+            marks: Rounds::default(),
             retry_at: Timestamp::MIN,
             stopped: false,
             failures: 0,
@@ -200,6 +203,10 @@ impl<F: Clone> Coordinator<F> {
             Event::SavepointRequested { request, kind } => self.requested(request, kind, out),
             // `advance` then triggers a periodic checkpoint, as soon as no other one is in the way.
             Event::CheckpointRequested => self.checkpoint_requested = true,
+            Event::MarkSent { subtask, mark } => {
+                self.marks.add(subtask, mark, self.next_id);
+                self.checkpoint_requested = true;
+            }
             Event::AbortRequested { request } => self.request_aborted(request, now, out),
             Event::SubtaskGone { subtask } => {
                 let reason = format!("{subtask} is gone");
@@ -210,6 +217,7 @@ impl<F: Clone> Coordinator<F> {
                 // Until now, a late `Drained` event of a lost subtask could still arrive.
                 for subtask in self.lost.take().into_iter().flat_map(|lost| lost.subtasks) {
                     self.drained.remove(&subtask);
+                    self.marks.forget(subtask);
                 }
 
                 // An immediate checkpoint would look like progress of subtasks that have read nothing yet.
@@ -238,6 +246,11 @@ impl<F: Clone> Coordinator<F> {
     pub fn has_stopped(&self) -> bool {
         // If all input has ended, a later attempt reads nothing anyway, and finishes the output like any other.
         self.stopped && !self.all_drained()
+    }
+
+    /// Returns the marks that each trigger must carry.
+    pub fn marks(&self) -> &[Round] {
+        &self.marks.0
     }
 
     /// Returns the complete checkpoints that are kept, oldest first.

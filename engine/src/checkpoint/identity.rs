@@ -2,6 +2,8 @@
 
 use super::snapshot::{OperatorSnapshot, StateSnapshot};
 use crate::time::Timestamp;
+use serde::{Deserialize, Serialize};
+use std::fmt;
 
 /// The name of the state that holds the splits of a source.
 pub const SPLITS: &str = "splits";
@@ -41,5 +43,21 @@ impl Identity {
             watermark,
             states,
         }
+    }
+}
+
+/// A subtask of a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct SubtaskRef {
+    /// The task that the subtask belongs to.
+    pub task: u32,
+    /// The index of the subtask in its task.
+    pub subtask: u32,
+}
+
+impl fmt::Display for SubtaskRef {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "task {}, subtask {}", self.task, self.subtask)
     }
 }

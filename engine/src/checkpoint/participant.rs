@@ -3,13 +3,14 @@
 mod handover;
 
 use super::barrier::{Barrier, CheckpointId, CheckpointMode};
+use super::marks::KnownMarks;
 use super::progress::{Listener, Listening};
 use super::restore::RestoredJob;
 use super::snapshot::{OperatorSnapshot, TaskStateSnapshot};
 use crate::checkpoint::backing_store::BackingStoreFactory;
 use handover::Handover;
 use serde::{Deserialize, Serialize};
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, RefCell, RefMut};
 use std::collections::VecDeque;
 use std::fmt;
 use std::rc::Rc;
@@ -64,6 +65,7 @@ struct Shared {
     needs_checkpoint: Cell<bool>,
     is_draining: Cell<bool>,
     handover: Handover,
+    marks: RefCell<KnownMarks>,
 }
 
 impl fmt::Debug for Participant {
@@ -281,6 +283,10 @@ impl Participant {
     /// Returns `true` if a stage has requested a checkpoint since the last call.
     pub(crate) fn take_checkpoint_request(&self) -> bool {
         self.0.needs_checkpoint.take()
+    }
+
+    pub(crate) fn marks(&self) -> RefMut<'_, KnownMarks> {
+        self.0.marks.borrow_mut()
     }
 
     /// Registers that the job is drained: its next checkpoint follows the last record.

@@ -21,27 +21,12 @@
 //!   recorded unnoticed. The same holds for subtasks that are replaced.
 
 use super::barrier::{Barrier, BarrierKind, CheckpointId, Notice};
+pub use super::identity::SubtaskRef;
+use super::marks::Mark;
 use super::participant::Timing;
 use super::progress::Evidence;
 use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
-use std::fmt;
-
-/// A subtask of a job.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub struct SubtaskRef {
-    /// The task that the subtask belongs to.
-    pub task: u32,
-    /// The index of the subtask in its task.
-    pub subtask: u32,
-}
-
-impl fmt::Display for SubtaskRef {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "task {}, subtask {}", self.task, self.subtask)
-    }
-}
 
 /// Identifies a savepoint request, so that its answer can be matched. The requester chooses it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -140,6 +125,13 @@ pub enum Event<F> {
     },
     /// A user requests a checkpoint now, whatever the interval and the minimum pause say.
     CheckpointRequested,
+    /// A source sends a mark with the next checkpoints.
+    MarkSent {
+        /// Its subtask.
+        subtask: SubtaskRef,
+        /// The mark.
+        mark: Mark,
+    },
     /// A user cancels a savepoint request. This has no effect while the savepoint is being
     /// published.
     AbortRequested {

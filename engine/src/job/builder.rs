@@ -6,6 +6,7 @@ mod validation;
 use super::resumption::Resumption;
 use super::{Check, Factory, GraphError, Job, Locking, Recovery, RegionBound, Views};
 use crate::channel::{EdgeId, EdgeKind, Record, Wire, wire};
+use crate::copies::Copies;
 use crate::exchange::{Repartition, StreamPartitioner};
 use crate::graph::{Edge, JobSettings, OperatorId, OperatorInfo, TaskId, Vertex, VertexId};
 use crate::key_check::KeyTypes;
@@ -49,6 +50,7 @@ pub struct GraphBuilder {
     pub(crate) key_types: KeyTypes,
     pub(crate) separation: Separation,
     pub(crate) views: Views,
+    pub(crate) copies: Copies,
     /// `true` if the user has chosen the job's number of key groups, even if it is the default one.
     has_named_key_groups: bool,
 }

@@ -121,9 +121,26 @@ where
         self.spill(&participant, &identity)
     }
 
+    fn apply_marks(&mut self, barrier: Barrier) -> Result {
+        let Some(checkpoints) = self.checkpoints.as_ref().filter(|_| self.present) else {
+            return Ok(());
+        };
+        let marks = checkpoints.participant.marks().due(barrier.id, &checkpoints.identity.uid);
+        if marks.is_empty() {
+            return Ok(());
+        }
+
+        let _progress = checkpoints.participant.report_progress();
+        for mark in &marks {
+            self.op.mark(mark).map_err(|error| self.named(error))?;
+        }
+        Ok(())
+    }
+
     /// Starts a snapshot at a barrier, after completing an earlier one.
     pub(super) fn start_snapshot(&mut self, barrier: Barrier) -> Result {
         self.save(usize::MAX)?;
+        self.apply_marks(barrier)?;
 
         let Some(checkpoints) = &mut self.checkpoints else {
             return Ok(());

@@ -1,22 +1,30 @@
 //! Remembers the rows of a table, and adds the previous version to each change.
 
+use crate::build::OpenContext;
 use crate::change::{Change, Repetitions};
+use crate::checkpoint::marks::Mark;
 use crate::checkpoint::{Key, StateParameters, StateValue, StateVisitor};
 use crate::error::Result;
 use crate::exchange::Keyed;
+use crate::hash::key_hash;
 use crate::operator::Operator;
 use crate::stage::Collector;
-use crate::state::BackedTable;
+use crate::state::{BackedTable, Unseen};
 use crate::time::Timestamp;
 
 pub(crate) struct OldRows<K, T> {
     rows: BackedTable<K, T>,
+    unseen: Unseen<K>,
     repetitions: Repetitions,
 }
 
 impl<K, T> OldRows<K, T> {
     pub fn new() -> Self {
-        OldRows { rows: BackedTable::default(), repetitions: Repetitions::default() }
+        OldRows {
+            rows: BackedTable::default(),
+            unseen: Unseen::default(),
+            repetitions: Repetitions::default(),
+        }
     }
 }
 
@@ -29,6 +37,11 @@ impl<K, T> Clone for OldRows<K, T> {
 impl<K: Key, T: StateValue + Clone> Operator<Keyed<K, Change<K, T>>> for OldRows<K, T> {
     type Out = Change<K, T>;
 
+    fn open(&mut self, context: &mut OpenContext<'_>) -> Result {
+        self.unseen.is_needed = context.gets_marks();
+        Ok(())
+    }
+
     fn process<C: Collector<Self::Out>>(
         &mut self,
         at: Timestamp,
@@ -36,6 +49,7 @@ impl<K: Key, T: StateValue + Clone> Operator<Keyed<K, Change<K, T>>> for OldRows
         out: &mut C,
     ) -> Result {
         let Keyed { hash, key, value: mut change } = record;
+        self.unseen.see(hash, &key)?;
 
         change.before = match change.after.clone() {
             None => self.rows.remove(hash, &key)?,
@@ -54,8 +68,26 @@ impl<K: Key, T: StateValue + Clone> Operator<Keyed<K, Change<K, T>>> for OldRows
         out.collect(at, change)
     }
 
+    fn mark(&mut self, mark: &Mark) -> Result {
+        self.unseen.mark(mark, &mut self.rows)
+    }
+
+    fn next_timer(&self) -> Option<Timestamp> {
+        self.unseen.next_timer()
+    }
+
+    fn timer<C: Collector<Self::Out>>(&mut self, now: Timestamp, out: &mut C) -> Result {
+        for key in self.unseen.take_stale(now)? {
+            if let before @ Some(_) = self.rows.remove(key_hash(&key), &key)? {
+                out.collect(now, Change { key, before, after: None })?;
+            }
+        }
+        Ok(())
+    }
+
     fn state(&mut self, state: &mut StateVisitor<'_>) -> Result {
-        state.keyed("rows", &mut self.rows)
+        state.keyed("rows", &mut self.rows)?;
+        self.unseen.state(state)
     }
 
     fn state_parameters(&self) -> StateParameters {

@@ -3,11 +3,12 @@
 //! Each entry that is due at some time has a timer for that time or an earlier one. Timers are never deleted, because a
 //! visit that comes too early finds nothing to do.
 
+use crate::checkpoint::marks::Mark;
 use crate::checkpoint::{Key, StateValue, StateVisitor};
 use crate::error::{Error, Result};
 use crate::operator::Progress;
 use crate::stage::{Collector, EmitBudget};
-use crate::state::{BackedTable, Timer, TimerQueue};
+use crate::state::{BackedTable, Timer, TimerQueue, Unseen};
 use crate::time::Timestamp;
 
 /// Visits may load entries into memory, whose limit is enforced only between turns.
@@ -50,6 +51,11 @@ impl<K: Key, V: Entry> Scheduled<K, V> {
     #[inline]
     pub fn get(&mut self, hash: u64, key: &K) -> Result<Option<&V>> {
         self.entries.get(hash, key)
+    }
+
+    /// Applies a mark for these entries.
+    pub fn mark(&mut self, mark: &Mark, unseen: &mut Unseen<K>) -> Result {
+        unseen.mark(mark, &mut self.entries)
     }
 
     /// Changes the entry of a key, which is empty at first.

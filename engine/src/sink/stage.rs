@@ -1,9 +1,11 @@
 //! The last stage of a chain: hosts a writer, and keeps its commits in order.
 
 use super::SinkWriter;
+use super::reading::Reading;
 use super::two_phase::{COMMITTABLES, FILES};
 use crate::channel::Signal;
 use crate::checkpoint::incremental::Local;
+use crate::checkpoint::marks::Step;
 use crate::checkpoint::visitor::{Opaque, SnapshotBuilder};
 use crate::checkpoint::{
     Barrier, CheckpointId, FilesIndex, Identity, IncrementalSnapshot, Notice, OperatorSnapshot,
@@ -35,6 +37,7 @@ pub struct SinkStage<T, W> {
     participant: Participant,
     identity: Option<Identity>,
     epochs: Epochs,
+    reading: Reading,
     input: PhantomData<fn(T)>,
 }
 
@@ -53,6 +56,10 @@ struct Epochs {
     over: bool,
     /// The newest barrier that has arrived.
     last_barrier: CheckpointId,
+    /// A mark lets no snapshot leave before the output of this checkpoint is committed.
+    awaited: CheckpointId,
+    /// The later barriers that have had a mark.
+    flushed: Vec<CheckpointId>,
 }
 
 impl<T, W: SinkWriter<T>> SinkStage<T, W> {
@@ -68,6 +75,7 @@ impl<T, W: SinkWriter<T>> SinkStage<T, W> {
             participant: Participant::default(),
             identity: None,
             epochs: Epochs::default(),
+            reading: Reading::default(),
             input: PhantomData,
         }
     }
@@ -79,8 +87,9 @@ impl<T, W: SinkWriter<T>> SinkStage<T, W> {
         if let Some(job) = participant.restored() {
             let restored = job.share_of(&identity).map_err(|error| self.named(error))?;
             if let Some(mut saved) = restored {
+                let mut visitor = StateVisitor::load(&mut saved);
+                self.reading.state(&mut visitor)?;
                 self.guarded(|writer| {
-                    let mut visitor = StateVisitor::load(&mut saved);
                     // The sink's recovery has read these, for all subtasks together.
                     visitor.skip(&[COMMITTABLES, FILES]);
                     writer.state(&mut visitor)?;
@@ -89,8 +98,10 @@ impl<T, W: SinkWriter<T>> SinkStage<T, W> {
             }
         }
 
+        self.reading.sweeps = identity.me == 0;
         self.participant = participant;
         self.identity = Some(identity);
+        self.begin_epoch()?;
         Ok(self)
     }
 
@@ -124,10 +135,12 @@ impl<T, W: SinkWriter<T>> SinkStage<T, W> {
 
         // The output of an aborted checkpoint stays in the epoch of the next one.
         if self.writer.is_some() && self.participant.begin(barrier) {
+            self.apply_marks(barrier)?;
             self.guarded(|writer| match writer.two_phase() {
                 Some(phases) => phases.prepare_commit(barrier.id),
                 None => writer.flush(),
             })?;
+            self.begin_epoch()?;
 
             // Records that follow the barrier must not be part of the state.
             let state = self.writer_state()?;
@@ -139,10 +152,43 @@ impl<T, W: SinkWriter<T>> SinkStage<T, W> {
         Ok(())
     }
 
+    fn apply_marks(&mut self, barrier: Barrier) -> Result {
+        let Some(identity) = &self.identity else { return Ok(()) };
+        let marks = self.participant.marks().due(barrier.id, &identity.uid);
+        // Output that no mark has flushed may wait for this very checkpoint.
+        let Epochs { flushed, awaited, .. } = &mut self.epochs;
+        for mark in &marks {
+            *awaited = flushed.extract_if(.., |id| *id <= mark.after).fold(*awaited, Ord::max);
+            flushed.push(barrier.id);
+        }
+
+        let steps = self.reading.end_epoch(&marks);
+        self.take_steps(steps)
+    }
+
+    fn begin_epoch(&mut self) -> Result {
+        let steps = self.reading.begin_epoch();
+        self.take_steps(steps)
+    }
+
+    fn take_steps(&mut self, steps: Vec<(Step, u64)>) -> Result {
+        if !self.ended {
+            for (step, reading) in steps {
+                self.guarded(|writer| writer.mark(step, reading))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn owes_commit(&self) -> bool {
+        self.epochs.commits.covered(self.epochs.awaited).next().is_some()
+    }
+
     /// Returns the writer's own state.
     fn writer_state(&mut self) -> Result<Vec<StateSnapshot>> {
         let max_parallelism = self.identity.as_ref().map_or(1, |id| id.max_parallelism);
         let mut builder = SnapshotBuilder::new(max_parallelism);
+        self.reading.state(&mut StateVisitor::start_snapshot(&mut builder))?;
         self.guarded(|writer| {
             writer.state(&mut StateVisitor::start_snapshot(&mut builder))?;
             if builder.complete() {
@@ -157,7 +203,9 @@ impl<T, W: SinkWriter<T>> SinkStage<T, W> {
 
     /// Saves the committables of all barriers whose output has become durable.
     fn prepare(&mut self) -> Result {
-        while let Some(&(barrier, _)) = self.epochs.preparing.front() {
+        while let Some(&(barrier, _)) = self.epochs.preparing.front()
+            && !self.owes_commit()
+        {
             let durable = self.guarded(|writer| match writer.two_phase() {
                 Some(phases) => phases.poll_committable(),
                 None => Ok(writer.flushed()?.then(Vec::new)),
@@ -328,6 +376,13 @@ impl<T, W: SinkWriter<T>> Stage for SinkStage<T, W> {
         let now = turn.now;
         if let Some(wake_at) = self.guarded(|writer| writer.turn(now))? {
             turn.wake_at(wake_at);
+        }
+
+        if self.owes_commit() {
+            self.confirm()?;
+            // The commit has a timeout of its own, so the checkpoint needs none meanwhile.
+            self.participant.saved_more();
+            turn.wake_at(now + FULL_CHECK_INTERVAL);
         }
 
         self.prepare()?;

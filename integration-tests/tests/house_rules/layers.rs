@@ -41,6 +41,7 @@ const ENGINE: Layers = Layers {
         "aggregator",
         "state",
         "graph",
+        "copies",
         "metrics",
         "splits",
         "side",

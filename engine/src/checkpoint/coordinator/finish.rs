@@ -112,6 +112,7 @@ impl<F: Clone> Coordinator<F> {
         // After a savepoint the job may still recover from an older checkpoint, so no sink may commit.
         if is_alive && !matches!(purpose, Purpose::Savepoint(_)) {
             out.push(Action::Notify(Notice::Completed { id, last: purpose.is_last() }));
+            self.checkpoint_requested |= self.marks.complete(id, self.next_id);
             let reason = format!("checkpoint {id} was complete before it");
             self.end_older(id, &reason, now, out);
         }

@@ -210,7 +210,18 @@ impl<F: Clone> Coordinator<F> {
     }
 
     /// Sends the barrier of the next checkpoint.
-    pub(super) fn start(&mut self, pending: Pending<F>, now: Timestamp, out: &mut Vec<Action<F>>) {
+    pub(super) fn start(
+        &mut self,
+        mut pending: Pending<F>,
+        now: Timestamp,
+        out: &mut Vec<Action<F>>,
+    ) {
+        // A mark must not overtake records.
+        if !self.marks().is_empty() {
+            pending.alignment = AlignmentType::Aligned;
+            pending.unaligned_at = Timestamp::MAX;
+        }
+
         self.next_id = pending.id.next();
         self.history.triggered(pending.barrier(), self.subtasks.len(), self.on_wall_clock(now));
         out.push(Action::Trigger(pending.barrier()));

@@ -30,6 +30,9 @@ impl GraphBuilder {
         graph.tasks = (0..factories.len() as u32).map(|id| task_spec(&graph, TaskId(id))).collect();
 
         Ok(Job {
+            copies: Arc::new(
+                self.copies.clone().connected(&graph, &|operator| self.inputs_of(operator)),
+            ),
             graph: Arc::new(graph),
             factories,
             checks: self.checks.clone(),
@@ -92,6 +95,20 @@ impl GraphBuilder {
             }
         }
         graph
+    }
+
+    /// Returns the operators whose records an operator gets.
+    fn inputs_of(&self, operator: OperatorId) -> Vec<OperatorId> {
+        if let Some(parent) = self.separation.parents.get(&operator) {
+            return vec![*parent];
+        }
+
+        let vertex = self.operators[operator.0 as usize].vertex;
+        let edges = self.separation.origins.iter();
+        edges
+            .filter(|(edge, _)| self.edges[edge.0 as usize].to == Some(vertex))
+            .map(|(_, origin)| *origin)
+            .collect()
     }
 
     fn name(&self, operator: OperatorId) -> &str {
