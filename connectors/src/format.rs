@@ -39,7 +39,7 @@ pub mod text;
 pub mod unscaled;
 #[cfg(any(feature = "files", feature = "socket"))]
 #[cfg_attr(not(feature = "avro"), allow(dead_code, reason = "only Avro needs all of it"))]
-mod varint;
+pub(crate) mod varint;
 
 #[cfg(feature = "avro")]
 pub use avro::Avro;

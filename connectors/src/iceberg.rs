@@ -3,48 +3,63 @@
 //! The library `iceberg` writes data files and manifests. The requests to the catalog are ours: the library repeats a commit
 //! without looking at what has changed, never renews a token, and can't merge manifests.
 
+mod attempt;
+mod avro_header;
 mod catalog;
 mod changes;
 mod commit;
+mod compaction;
 mod data_files;
 mod deletes;
+mod dialect;
+mod expiry;
+mod history;
+mod inventory;
 mod keys;
 mod layout;
+mod lists;
 mod marker;
+mod new_columns;
+mod partitioning;
+mod projection;
+mod proposal;
+mod readings;
+mod rollback;
 mod scan;
 mod schema;
 mod snapshot;
+mod store;
+mod summary;
 mod table;
+mod upserts;
+mod uuids;
 
 use crate::files::parquet::rows::ArrowRows;
-use crate::format::columns::schema::columns_of;
 use crate::kit::Tls;
-use crate::kit::bundle::{BundleWriter, COMMIT_TIMEOUT, Committable, Committer, Limits};
+use crate::kit::bundle::{BundleWriter, COMMIT_TIMEOUT, Limits};
 use crate::kit::dead_letters::OnError;
-use arrow_schema::{DataType, Field, Fields};
-use catalog::{Access, Catalog, Login};
-use changes::ChangeLayout;
-use commit::TableTarget;
-use layout::Layout;
-use schema::Wanted;
+use arrow_schema::Fields;
+use attempt::Begun;
+use catalog::{Access, Login};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use std::collections::BTreeMap;
 use std::time::Duration;
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::change::Change;
 use tidegate_engine::checkpoint::{StateParameters, codec};
-use tidegate_engine::error::{Error, Result};
+use tidegate_engine::copies::Mirror;
+use tidegate_engine::error::Result;
 use tidegate_engine::metrics::Descriptions;
 use tidegate_engine::sink::{RecoveryContext, Sink};
 
 pub(crate) const METRICS: Descriptions = &[
+    ("iceberg.compacted.bytes", "Bytes of the files that compactions have written."),
     ("iceberg.conflicts", "Commits that were repeated because another writer came first."),
+    ("iceberg.expired.snapshots", "Snapshots that the subtask has removed."),
     ("iceberg.manifests", "Manifests of the last snapshot that the subtask has committed."),
     ("iceberg.scan.seconds", "Time that the last commit of upserts took to find the old rows."),
 ];
-
-const APPEND_INTERVAL: Duration = Duration::from_secs(60);
-const UPSERT_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Appends records to a table exactly once. Each field of the records is a column.
 ///
@@ -57,6 +72,11 @@ pub struct IcebergSink {
     access: Access,
     partitioning: Vec<String>,
     key: Vec<String>,
+    location: Option<String>,
+    properties: BTreeMap<String, String>,
+    /// `None` if the table decides.
+    expires: Option<bool>,
+    is_declared_owner: bool,
     roll_every: Option<Duration>,
     roll_bytes: u64,
     outage_timeout: Duration,
@@ -72,6 +92,10 @@ impl IcebergSink {
             columns: None,
             partitioning: Vec::new(),
             key: Vec::new(),
+            location: None,
+            properties: BTreeMap::new(),
+            expires: None,
+            is_declared_owner: false,
             roll_every: None,
             roll_bytes: Limits::default().bytes,
             outage_timeout: COMMIT_TIMEOUT,
@@ -126,6 +150,25 @@ impl IcebergSink {
     /// `truncate(4, column)`. An existing table must have the same ones. Without this call, the table's own are used.
     pub fn partition_by(mut self, fields: impl IntoIterator<Item: Into<String>>) -> Self {
         self.partitioning = fields.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Sets the folder of a new table, such as `s3://lake/events`. By default, the catalog chooses it.
+    pub fn location(mut self, url: impl Into<String>) -> Self {
+        self.location = Some(url.into());
+        self
+    }
+
+    /// Sets a property of the table whenever the job starts. `format-version` applies only to a new table.
+    pub fn property(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.properties.insert(name.into(), value.into());
+        self
+    }
+
+    /// Removes old snapshots and their files, by the table's properties `history.expire.*`. By default, the sink does that only
+    /// in a table that it has created.
+    pub fn expire_snapshots(mut self, expire: bool) -> Self {
+        self.expires = Some(expire);
         self
     }
 
@@ -185,117 +228,6 @@ impl IcebergSink {
         self.columns = Some(columns);
         self
     }
-
-    /// Returns the columns of the records that the sink takes: those of rows, or those of changes.
-    fn record_columns<R: Serialize + DeserializeOwned>(&self) -> Result<Fields> {
-        let Some(columns) = &self.columns else { return columns_of::<R>() };
-        if self.key.is_empty() {
-            return Ok(columns.clone());
-        }
-
-        // The old row of a deletion may have nothing but its key.
-        let optional = columns.iter().map(|column| Field::clone(column).with_nullable(true));
-        let parts = [
-            ("key", DataType::Null),
-            ("before", DataType::Struct(optional.collect())),
-            ("after", DataType::Struct(columns.clone())),
-        ];
-        Ok(parts.into_iter().map(|(name, part)| Field::new(name, part, true)).collect())
-    }
-
-    fn wanted<T: Serialize + DeserializeOwned>(&self) -> Result<Wanted<'_>> {
-        let columns = self.columns.clone().map_or_else(columns_of::<T>, Ok)?;
-        Ok(Wanted {
-            columns,
-            partitioning: &self.partitioning,
-            key: &self.key,
-            is_primary_key: self.columns.is_some(),
-        })
-    }
-
-    fn check_table(&self, wanted: &Wanted<'_>, takes_changes: bool) -> Result {
-        if self.key.is_empty() == takes_changes {
-            return Err(Error::user(format_args!(
-                "could not upsert into the table {}: call both .upsert_on([..]) and .changes()",
-                self.access.table
-            )));
-        }
-
-        wanted.check(&mut Catalog::new(&self.access)?)?;
-        self.on_error.check()
-    }
-
-    fn prepare_table(
-        &self,
-        wanted: &Wanted<'_>,
-        context: &RecoveryContext<'_>,
-        committables: Option<Vec<Vec<u8>>>,
-    ) -> Result<Vec<u8>> {
-        let restored = Committable::decode_all(&committables.unwrap_or_default())?;
-        let is_checkpointed = context.checkpoints().is_some();
-        // Only the first checkpoint keeps new changes from overtaking those that another subtask has inherited.
-        if !self.key.is_empty() && !is_checkpointed && !restored.is_empty() {
-            return Err(Error::user(
-                "upserts resume only in a job with checkpoints; add --checkpoint-dir",
-            ));
-        }
-
-        let mut catalog = Catalog::new(&self.access)?;
-        let table = match restored.first() {
-            Some(committable) => catalog.load_same(committable.run.table)?,
-            None => wanted.find_or_create(&mut catalog)?,
-        };
-
-        let may_reemit = self.allow_reemit || context.is_failover();
-        let run = marker::next_run(&table, &restored, may_reemit, is_checkpointed)?;
-        let table = wanted.add_columns(table, &mut catalog)?;
-        codec::encode(&(run, Layout::describe(&table.metadata)?))
-    }
-
-    fn open_writer<R: Serialize + DeserializeOwned + 'static>(
-        &self,
-        wanted: &Wanted<'_>,
-        context: &OpenContext<'_>,
-    ) -> Result<BundleWriter<ArrowRows<R, ()>>> {
-        let (run, description): (_, String) = codec::decode(context.begun().unwrap_or_default())?;
-        let layout = Layout::parse(description.into())?;
-        let every = self.roll_every.unwrap_or(if self.key.is_empty() {
-            APPEND_INTERVAL
-        } else {
-            UPSERT_INTERVAL
-        });
-
-        let target = TableTarget::new(
-            Catalog::new(&self.access)?,
-            run,
-            layout.columns_for(&wanted.columns),
-            self.key.clone(),
-            every,
-            context,
-        );
-        let committer = Committer::start(target, &self.access.url, self.outage_timeout, context)?;
-
-        let mut rows = ArrowRows::new(
-            self.record_columns::<R>()?,
-            (),
-            &self.on_error,
-            format!("table {}", self.access.table),
-            context,
-        )?;
-        rows.table = Some(if self.key.is_empty() {
-            Box::new(layout)
-        } else {
-            let has_old_rows = context.has_old_rows() || self.columns.is_some();
-            Box::new(ChangeLayout::new(layout, &self.key, has_old_rows)?)
-        });
-        BundleWriter::new(
-            rows,
-            run,
-            Limits { every, bytes: self.roll_bytes, ..Limits::default() },
-            committer,
-            context,
-        )
-    }
 }
 
 impl<T: Serialize + DeserializeOwned + 'static> Sink<T> for IcebergSink {
@@ -326,6 +258,15 @@ impl<T: Serialize + DeserializeOwned + 'static> Sink<T> for IcebergSink {
 /// Keeps a table of Iceberg equal to a stream of changes; see [`IcebergSink::changes`].
 pub struct IcebergChangeSink(IcebergSink);
 
+impl IcebergChangeSink {
+    /// Promises that the table has only rows of this sink. Behind a `PostgresSource`, it then deletes all rows that the source lacks:
+    /// after a `TRUNCATE`, when a table is read again, and when the job starts from scratch.
+    pub fn owns_table(mut self) -> Self {
+        self.0.is_declared_owner = true;
+        self
+    }
+}
+
 impl<K, T> Sink<Change<K, T>> for IcebergChangeSink
 where
     K: Serialize + DeserializeOwned + 'static,
@@ -348,6 +289,10 @@ where
 
     fn open(&self, context: &mut OpenContext<'_>) -> Result<Self::Writer> {
         self.0.open_writer(&self.0.wanted::<T>()?, context)
+    }
+
+    fn mirror(&self, begun: &[u8]) -> Option<Mirror> {
+        Some(codec::decode::<Begun>(begun).unwrap_or_default().mirror)
     }
 
     fn state_parameters(&self) -> StateParameters {

@@ -15,11 +15,13 @@ mod lookup;
 mod queries;
 mod recovery;
 mod row;
+mod rules;
 mod server;
 mod shape;
 mod siblings;
 mod source;
 mod statements;
+mod sweep;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -36,11 +38,13 @@ pub use lookup::PostgresLookup;
 pub use queries::{KeyQuery, Queries};
 pub use source::{PostgresReader, PostgresSource, PostgresTables};
 
+use crate::kit::advice::OWNS_TABLE;
 use crate::kit::transactional::{Transactional, TransactionalWriter};
 use budget::RowBudget;
 use connection::Connection;
 use crossbeam_channel::bounded;
 use recovery::{Attempt, Begun, commit_restored, decode};
+use rules::Rules;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use server::Server;
@@ -54,7 +58,7 @@ use tidegate_engine::error::{Error, Result};
 use tidegate_engine::metrics::Descriptions;
 use tidegate_engine::sink::{JobRun, LockContext, OutputLock, RecoveryContext, Sink};
 use tidegate_engine::sync::Mutex;
-use transactions::{Encode, Rows, Target, encode_row};
+use transactions::{Encode, Input, Rows, Target, encode_row};
 
 pub(crate) const METRICS: Descriptions = &[
     ("postgres.lag.bytes", "Bytes of the database's log that the source has not read."),
@@ -110,6 +114,7 @@ pub struct PostgresSink<T> {
     url: String,
     columns: Option<Vec<String>>,
     key: Vec<String>,
+    input: Input,
     outage_timeout: Duration,
     /// The run of the job, once it is known.
     run: Mutex<Option<JobRun>>,
@@ -129,6 +134,7 @@ impl<T: Serialize + DeserializeOwned> PostgresSink<T> {
             url: String::new(),
             columns: None,
             key: Vec::new(),
+            input: Input::Rows,
             outage_timeout: Duration::from_secs(60),
             run: Mutex::default(),
             records: PhantomData,
@@ -217,6 +223,27 @@ impl<T: Serialize + DeserializeOwned> PostgresSink<T> {
         Ok(Target { table: table.clone(), columns, key: self.key.clone() })
     }
 
+    /// Fails if the sink would delete the rows of another one.
+    fn check_ownership(&self, siblings: &[Sibling]) -> Result {
+        let config = self.server()?.config;
+        let shares_table = |sink: &&Sibling| {
+            let theirs = &sink.server.config;
+            sink.target.table == self.table
+                && failure::address(theirs) == failure::address(&config)
+                && theirs.get_dbname() == config.get_dbname()
+        };
+
+        match siblings.iter().find(shares_table) {
+            Some(other) if self.input == (Input::Changes { is_owned: true }) => {
+                Err(Error::user(format_args!(
+                    "could not own the table '{}': the sink '{}' writes to it too; remove {OWNS_TABLE}, or use one sink for both",
+                    self.table, other.uid
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+
     fn open_writer<R: Serialize + Send + 'static>(
         &self,
         context: &mut OpenContext<'_>,
@@ -261,7 +288,8 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Sink<T> for PostgresSink<
     fn check(&self) -> Result {
         let server = self.server()?;
         let target = self.target()?;
-        on_thread(|| connection::check(&server, &target, self.outage_timeout))
+        let rules = (self.input != Input::Rows).then(Rules::default);
+        on_thread(|| connection::check(&server, &target, rules, self.outage_timeout))
     }
 
     fn lock(&self, context: &LockContext<'_>) -> Result<Option<OutputLock>> {
@@ -272,6 +300,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Sink<T> for PostgresSink<
             uid: context.uid(),
             server: self.server()?,
             target: self.target()?,
+            input: self.input,
         };
         Ok(Some(Box::new(sink.enter())))
     }
@@ -285,36 +314,44 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Sink<T> for PostgresSink<
         let siblings =
             run.as_ref().map(|run| siblings_of(run.id, &context.uid())).unwrap_or_default();
 
+        let own = self.target()?;
+        let mut others: Vec<_> = siblings.iter().map(|sink| sink.target.table.clone()).collect();
+        self.check_ownership(&siblings)?;
+        if context.parallelism() > 1 {
+            others.push(self.table.clone());
+        }
+        let begun =
+            Begun { attempt: Attempt::new(context, run.as_ref()), others, ..Begun::default() };
+
         // Lives until the end, because dropping it stops the wait for a database that is down.
         let (_open, closed) = bounded(0);
         let rows = |server: Server, target: Target| {
             let connection = Connection::new(server, self.outage_timeout, closed.clone());
-            Rows::<T>::new(target, Begun::default(), connection)
+            Rows::<T>::new(target, begun.clone(), connection)
         };
 
-        let mut restored = rows(self.server()?, self.target()?);
+        let mut restored = rows(self.server()?, own);
         let epochs = decode(&committables.unwrap_or_default())?;
         let blocked = on_thread(|| {
             restored.create_markers()?;
+            restored.find_rules(self.input)?;
+            restored.look_for_rows()?;
             restored.commit_restored(epochs)
         })?;
+        let begun = codec::encode(&restored.begun);
 
         // The missing rows may be in the checkpoint of another sink, so commit the epochs of all sinks together.
         if let Some(blocked) = blocked {
             let mut all = vec![(restored, blocked.epochs)];
             for sibling in &siblings {
-                let epochs = decode(&context.committables_of(&sibling.uid)?)?;
-                all.push((rows(sibling.server.clone(), sibling.target.clone()), epochs));
+                let mut theirs = rows(sibling.server.clone(), sibling.target.clone());
+                theirs.begun.others.push(self.table.clone());
+                on_thread(|| theirs.find_rules(sibling.input))?;
+                all.push((theirs, decode(&context.committables_of(&sibling.uid)?)?));
             }
             on_thread(move || commit_restored(all))?;
         }
-
-        let mut others: Vec<_> = siblings.into_iter().map(|sink| sink.target.table).collect();
-        if context.parallelism() > 1 {
-            others.push(self.table.clone());
-        }
-        let attempt = Attempt::new(context, run.as_ref());
-        codec::encode(&Begun { attempt, others })
+        begun
     }
 
     fn open(&self, context: &mut OpenContext<'_>) -> Result<PostgresWriter<T>> {

@@ -21,6 +21,7 @@ use tidegate::operator::Either;
 use tidegate::prelude::*;
 use tidegate::window::Windowed;
 use tidegate_connectors::dead_letters::{RejectedRow, RejectedRows};
+use tidegate_engine::copies::Role;
 use tidegate_engine::graph::JobGraph;
 
 /// The characters of a clause that the name of its operator has.
@@ -141,7 +142,10 @@ impl<'a> Builder<'a> {
         let rows = self.flow(answer.flow);
 
         let rows = if answer.holds_deletions {
-            rows.operate("hold deletions", HeldDeletions::new(keys)).hidden().boxed()
+            rows.operate("hold deletions", HeldDeletions::new(keys))
+                .with_role(Role::Passes)
+                .hidden()
+                .boxed()
         } else if keys > 0 && !answer.changes {
             rows.key_by(key_of(keys))
                 .operate("keys", Identity)
@@ -176,7 +180,10 @@ impl<'a> Builder<'a> {
             Node::AwaitedScan(index) => {
                 let (rows, name) = self.reader_of(index, &uid);
                 return self.calc(
-                    rows.operate("initial content", InitialContent).hidden().boxed(),
+                    rows.operate("initial content", InitialContent)
+                        .with_role(Role::Passes)
+                        .hidden()
+                        .boxed(),
                     calc,
                     &name,
                 );
@@ -203,7 +210,10 @@ impl<'a> Builder<'a> {
             }
             Node::Groups(input, step) => self.keyed(input, step),
             Node::Top(input, step) => self.keyed(input, step),
-            Node::Latest(input, step) => self.keyed(input, step),
+            Node::Latest(input, step) => {
+                let role = step.logic.role(step.context.timing);
+                self.keyed(input, step).with_role(role)
+            }
             Node::Join(inputs, step) => self.joined(inputs, step),
             Node::AsOf(inputs, step) => self.joined(inputs, step),
             Node::Lookup(input, mut lookup) => {

@@ -1,8 +1,8 @@
 //! Parquet files, in local folders and in buckets.
 
-mod chunks;
+pub(crate) mod chunks;
 mod folders;
-mod footer;
+pub(crate) mod footer;
 mod opening;
 mod projection;
 mod reader;

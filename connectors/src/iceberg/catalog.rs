@@ -1,22 +1,23 @@
 //! Requests to a REST catalog about one table. All of them block.
 
+mod requests;
+
+use super::history::History;
 use super::table::Table;
 use crate::kit::Tls;
-use crate::kit::advice::{CATALOG_LOGIN, CATALOG_TLS, RENAME_SINK, WAREHOUSE};
-use crate::kit::bucket::{explained, wait};
-use crate::kit::http::{body_of, client_for, root_cause};
-use http::{Method, Request, header};
-use object_store::aws::{AwsAuthorizer, AwsCredentialProvider};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
+use crate::kit::advice::{LOCATION, RENAME_SINK};
+use crate::kit::bucket::explained;
+use crate::kit::client::retry_delay;
+use crate::kit::http::client_for;
+use object_store::aws::AwsCredentialProvider;
+use requests::{Answer, escape};
 use serde_json::{Value, json};
-use std::time::Duration;
-use tidegate_engine::error::{Error, Result};
+use std::time::{Duration, Instant};
+use tidegate_engine::error::{Error, ErrorKind, Result};
 use tidegate_engine::location::without_login;
 use tidegate_object_storage::{amazon_credentials, environment, is_local};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// An answer has all snapshots of the table, of less than 1 KB each.
-const MAX_ANSWER_BYTES: usize = 256 << 20;
 
 const NOT_FOUND: u16 = 404;
 const CONFLICT: u16 = 409;
@@ -48,45 +49,6 @@ pub(super) struct Access {
     pub token_url: Option<String>,
 }
 
-struct Answer {
-    status: u16,
-    body: Vec<u8>,
-}
-
-impl Answer {
-    fn json(&self) -> Value {
-        serde_json::from_slice(&self.body).unwrap_or_default()
-    }
-
-    /// Fails unless the request has succeeded. Only an external error may go away by itself.
-    fn accept(self) -> Result<Self> {
-        if (200..300).contains(&self.status) {
-            return Ok(self);
-        }
-
-        let json = self.json();
-        let reason = [&json["error"]["message"], &json["error"], &json["message"]]
-            .into_iter()
-            .find_map(Value::as_str)
-            .unwrap_or_default();
-        let message = format!("status {} {reason:.500}", self.status)
-            .trim_end()
-            .replace(char::is_control, " ");
-        Err(match self.status {
-            408 | 429 | 500.. => Error::external(message),
-            401 | 403 | 419 => {
-                Error::user(format_args!("{message}; check {CATALOG_LOGIN}, and their rights"))
-            }
-            _ => Error::user(format_args!("{message}; check the URL and {WAREHOUSE}")),
-        })
-    }
-}
-
-fn escape(text: &str) -> PercentEncode<'_> {
-    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'_').remove(b'-');
-    utf8_percent_encode(text, RESERVED)
-}
-
 pub(super) struct Catalog {
     pub access: Access,
     client: reqwest::Client,
@@ -95,6 +57,10 @@ pub(super) struct Catalog {
     /// The settings that the catalog gives all its tables.
     defaults: Value,
     token: Option<String>,
+    /// The time at which the token is renewed, if it has a lifetime.
+    renewal: Option<Instant>,
+    /// The time of the next try, if the last answer has asked for one.
+    busy_until: Option<Instant>,
     amazon: Option<AwsCredentialProvider>,
 }
 
@@ -127,6 +93,8 @@ impl Catalog {
             namespaces: None,
             defaults: Value::Null,
             token: None,
+            renewal: None,
+            busy_until: None,
             amazon: is_signed
                 .then(|| amazon_credentials(&environment()))
                 .transpose()
@@ -134,9 +102,47 @@ impl Catalog {
         })
     }
 
+    /// Returns the time for which the catalog wants no request.
+    pub fn requested_pause(&self) -> Duration {
+        self.busy_until.map_or(Duration::ZERO, |end| end.saturating_duration_since(Instant::now()))
+    }
+
+    /// Repeats some work while the catalog says that it is busy. One that doesn't answer at all may have another address.
+    pub fn patiently<R>(
+        &mut self,
+        timeout: Duration,
+        work: impl Fn(&mut Self) -> Result<R>,
+    ) -> Result<R> {
+        let began = Instant::now();
+        let mut retries = 0;
+        loop {
+            let result = work(self);
+            let pause = self.requested_pause().max(retry_delay(retries));
+            match result {
+                Err(error) if self.busy_until.is_some() && began.elapsed() + pause < timeout => {
+                    tracing::warn!("{error}; tries again")
+                }
+                result => return result,
+            }
+
+            std::thread::park_timeout(pause);
+            retries += 1;
+        }
+    }
+
+    /// Returns all snapshots of the table.
+    pub fn load_history(&mut self) -> Result<History> {
+        Ok(self.load_with("all")?.map(|table| table.history).unwrap_or_default())
+    }
+
     /// Returns the table, if it exists.
     pub fn load(&mut self) -> Result<Option<Table>> {
-        let answer = self.ask("load", &self.table_path(), None, NOT_FOUND)?;
+        self.load_with("refs")
+    }
+
+    fn load_with(&mut self, snapshots: &str) -> Result<Option<Table>> {
+        let path = format!("{}?snapshots={snapshots}", self.table_path());
+        let answer = self.ask("load", &path, None, NOT_FOUND)?;
         answer
             .map(|answer| Table::parse(&self.access.table, &answer.body, &self.defaults))
             .transpose()
@@ -162,25 +168,53 @@ impl Catalog {
         table["name"] = name.into();
 
         // A user may have the right to create tables, and no namespaces.
-        if self.ask("find the namespace of", &self.namespace_path(), None, NOT_FOUND)?.is_none() {
+        let found = self.ask("find the namespace of", &self.namespace_path(), None, NOT_FOUND)?;
+        if found.is_none() {
             self.ask("create the namespace of", "", Some(&levels), CONFLICT)?;
         }
-        self.ask("create", &format!("{}/tables", self.namespace_path()), Some(&table), CONFLICT)
-            .map(drop)
+
+        let tables = format!("{}/tables", self.namespace_path());
+        let refusal = match self.ask("create", &tables, Some(&table), CONFLICT) {
+            Err(error) if error.kind() != ErrorKind::External && table["location"].is_null() => {
+                error
+            }
+            created => return created.map(drop),
+        };
+
+        // Glue chooses no location. Other catalogs have rules of their own for that, so it is not sent at first.
+        let namespace = found.map(|answer| answer.json()).unwrap_or_default();
+        let Some(folder) = ["location", "locationUri"]
+            .iter()
+            .find_map(|name| namespace["properties"][name].as_str())
+        else {
+            return Err(Error::user(format_args!(
+                "{}; if the catalog chooses no folder, set {LOCATION}",
+                refusal.message()
+            )));
+        };
+        table["location"] = format!("{}/{}", folder.trim_end_matches('/'), self.names().1).into();
+        self.ask("create", &tables, Some(&table), CONFLICT).map(drop)
     }
 
-    /// Changes the table. Returns `false` if a requirement no longer holds. After an error, the outcome is unknown.
+    /// Changes the table. Returns its new history; `None` if a requirement no longer holds. After an error, the outcome is unknown.
     pub fn commit(
         &mut self,
         table: &Table,
         mut requirements: Vec<Value>,
         updates: Value,
-    ) -> Result<bool> {
+    ) -> Result<Option<History>> {
         requirements.push(
             json!({ "type": "assert-table-uuid", "uuid": table.metadata.uuid().to_string() }),
         );
         let request = json!({ "requirements": requirements, "updates": updates });
-        Ok(self.ask("commit to", &self.table_path(), Some(&request), CONFLICT)?.is_some())
+
+        let own_login =
+            table.token.clone().map(|token| (self.token.replace(token), self.renewal.take()));
+        let answer = self.ask("commit to", &self.table_path(), Some(&request), CONFLICT);
+        if let Some(login) = own_login {
+            (self.token, self.renewal) = login;
+        }
+        Ok(answer?.map(|answer| History::parse(&answer.body).unwrap_or_default()))
     }
 
     fn names(&self) -> (&str, &str) {
@@ -240,87 +274,4 @@ impl Catalog {
             .unwrap_or_default();
         Ok(self.namespaces.insert(format!("{}/v1{prefix}/namespaces", self.access.url)).clone())
     }
-
-    /// Sends a request, and once more with a new token if the old one has expired.
-    fn send(&mut self, url: &str, body: Option<&Value>) -> Result<Answer> {
-        loop {
-            let is_new = self.token.is_none();
-            if is_new {
-                self.token = self.log_in()?;
-            }
-
-            let mut request = Request::builder()
-                .method(if body.is_some() { Method::POST } else { Method::GET })
-                .uri(url)
-                .header(header::CONTENT_TYPE, "application/json")
-                .header("x-iceberg-access-delegation", "vended-credentials");
-            if let Some(token) = &self.token {
-                request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
-            }
-
-            let answer =
-                self.execute(request.body(body.map(Value::to_string).unwrap_or_default()))?;
-            if is_new || !matches!(answer.status, 401 | 419) {
-                return Ok(answer);
-            }
-            self.token = None;
-        }
-    }
-
-    fn log_in(&self) -> Result<Option<String>> {
-        let Access { url, login, scope, token_url, .. } = &self.access;
-        let (id, secret) = match login {
-            Login::Client { id, secret } => (escape(id), escape(secret)),
-            Login::Token(token) => return Ok(Some(token.trim().to_owned())),
-            Login::None | Login::Amazon { .. } => return Ok(None),
-        };
-
-        let scope = escape(scope.as_deref().unwrap_or("catalog"));
-        let request = Request::post(token_url.clone().unwrap_or(format!("{url}/v1/oauth/tokens")))
-            .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
-            .body(format!(
-                "grant_type=client_credentials&client_id={id}&client_secret={secret}&scope={scope}"
-            ));
-        let answer = self
-            .execute(request)
-            .and_then(Answer::accept)
-            .map_err(|error| explained("the login failed", &error))?;
-        Ok(answer.json()["access_token"].as_str().map(str::to_owned))
-    }
-
-    fn execute(&self, request: http::Result<Request<String>>) -> Result<Answer> {
-        let mut request = request.map_err(Error::user)?;
-        let answer = async {
-            self.sign(&mut request).await.map_err(Error::external)?;
-            let request = request.try_into().map_err(Error::user)?;
-            let mut response = self.client.execute(request).await.map_err(unanswered)?;
-
-            let body = body_of(&mut response, MAX_ANSWER_BYTES).await.map_err(unanswered)?;
-            let body = body.ok_or_else(|| {
-                Error::user("the answer has more than 256 MiB; expire old snapshots")
-            })?;
-            Ok(Answer { status: response.status().as_u16(), body })
-        };
-        wait(answer).map_err(Error::external)?
-    }
-
-    async fn sign(&self, request: &mut Request<String>) -> object_store::Result<()> {
-        if let (Login::Amazon { service, region }, Some(credentials)) =
-            (&self.access.login, &self.amazon)
-        {
-            let mut signed = request.clone().map(Into::into);
-            AwsAuthorizer::new(&*credentials.get_credential().await?, service, region)
-                .try_authorize(&mut signed, None)?;
-            *request.headers_mut() = signed.into_parts().0.headers;
-        }
-        Ok(())
-    }
-}
-
-fn unanswered(error: reqwest::Error) -> Error {
-    let cause = root_cause(&error);
-    if cause.to_lowercase().contains("certificate") {
-        return Error::external(format_args!("{cause}; check the URL and {CATALOG_TLS}"));
-    }
-    Error::external(format_args!("{cause}; check the URL, and that the catalog runs"))
 }

@@ -18,6 +18,7 @@ use arrow_select::filter::filter;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tidegate_engine::checkpoint::marks::Step;
 use tidegate_engine::error::{Error, Result};
 
 /// The partition of deletions. Those of rows have other names.
@@ -30,15 +31,23 @@ pub(super) struct ChangeLayout {
     /// `true` if deletions find their rows by `before`, so that the keys of changes don't matter.
     has_old_rows: bool,
     next_number: Cell<u64>,
+    /// `true` in the subtask that tells the table of the end of a reading.
+    pub closes_readings: bool,
 }
 
 impl ChangeLayout {
     pub fn new(layout: Layout, key: &[String], has_old_rows: bool) -> Result<Self> {
-        let key = key_columns(&layout.schema, key)?
+        let key = key_columns(layout.schema(), key)?
             .iter()
             .filter_map(|column| Some(layout.columns.find(&column.name)?.1.clone()))
             .collect();
-        Ok(ChangeLayout { layout, key, has_old_rows, next_number: Cell::new(0) })
+        Ok(ChangeLayout {
+            layout,
+            key,
+            has_old_rows,
+            next_number: Cell::new(0),
+            closes_readings: false,
+        })
     }
 
     /// Returns the key of each change: that of its new row, or else of its old one, or else its own.
@@ -103,8 +112,8 @@ impl ChangeLayout {
             "the key of a deletion lacks the columns of .upsert_on(..); add .with_old_rows()",
         )?;
 
-        let converted =
-            conform(&columns.into(), &self.key).map_err(|misfit| misfit.describe("key"))?;
+        let converted = conform(&columns.into(), &self.key, &|_| None)
+            .map_err(|misfit| misfit.describe("key"))?;
         Keys::new(converted.columns()).map_err(text)
     }
 }
@@ -125,8 +134,7 @@ impl TableLayout for ChangeLayout {
         partitions: &mut Partitions,
         places: &mut [usize],
     ) -> Result<RecordBatch, String> {
-        let rows = conform(changes["after"].as_struct(), &self.layout.columns)
-            .map_err(|misfit| misfit.describe("field"))?;
+        let rows = self.layout.conform(changes["after"].as_struct())?;
         let keys = BinaryArray::from_iter_values(self.keys_of(&changes)?);
 
         let has_row = BooleanArray::from_iter((0..rows.len()).map(|row| rows.is_valid(row)));
@@ -152,6 +160,21 @@ impl TableLayout for ChangeLayout {
 
     fn description(&self) -> Arc<str> {
         self.layout.description()
+    }
+
+    fn column_ids(&self) -> Vec<i32> {
+        self.layout.column_ids()
+    }
+
+    fn mark(&mut self, step: Step, reading: u64) -> Option<Arc<str>> {
+        if step == Step::Flush {
+            return None;
+        }
+
+        self.layout.reading = Some((step, reading));
+        let description = self.description();
+        self.layout.reading = (step != Step::Close).then_some((Step::Begin, reading));
+        (step == Step::Sweep || step == Step::Close && self.closes_readings).then_some(description)
     }
 }
 

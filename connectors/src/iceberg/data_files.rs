@@ -2,21 +2,27 @@
 
 use super::changes::LastChanges;
 use super::layout::Layout;
-use super::table::{Table, complete};
+use super::partitioning::Partitioning;
+use super::projection::project;
+use super::readings::Origin;
+use super::store::complete;
+use super::table::Table;
+use super::{dialect, uuids};
 use crate::files::parquet::writer_properties;
 use crate::format::columns::blocks::BlockCache;
 use crate::kit::bucket::explained;
-use crate::kit::bundle::{Contents, Progress};
+use crate::kit::bundle::Contents;
 use crate::kit::failpoints::failpoint;
 use arrow_array::RecordBatch;
 use iceberg::io::FileIO;
-use iceberg::spec::{DataFile, DataFileBuilder, Datum, SchemaRef};
+use iceberg::spec::{
+    DataFile, DataFileBuilder, Datum, PrimitiveLiteral, PrimitiveType, SchemaRef, Struct,
+};
 use iceberg::writer::file_writer::{FileWriter, FileWriterBuilder, ParquetWriterBuilder};
 use std::collections::HashMap;
 use std::fs::File;
 use std::os::fd::AsRawFd;
 use tidegate_engine::error::{Error, Result};
-use tidegate_engine::hash::random;
 
 /// Folders of partitions only help people, so those that would make a key too long are left out.
 const MAX_FOLDER_BYTES: usize = 250;
@@ -25,11 +31,10 @@ const MAX_BOUND_BYTES: usize = 64;
 
 /// Writes one file for each partition of a bundle. For upserts, it has only the last row of each key.
 pub(super) fn write(
-    table: &Table,
     layout: &Layout,
     contents: &Contents<'_>,
     changes: Option<&LastChanges>,
-    progress: &Progress,
+    mut upload: impl FnMut(&mut LocalFile) -> Result<DataFile>,
 ) -> Result<Vec<DataFile>> {
     let mut cache = BlockCache::default();
     let mut files = Vec::new();
@@ -43,24 +48,18 @@ pub(super) fn write(
                 Some(changes) => changes.surviving_rows(&batch?),
                 None => batch,
             })
+            // Rows in the checkpoints of earlier versions may have columns that no file can have.
+            .map(|rows| project(rows?, &layout.columns))
             .filter(|rows| !rows.as_ref().is_ok_and(|rows| rows.num_rows() == 0));
 
         let Some(first) = batches.next().transpose()? else { continue };
         let partition = layout.partition_of(&first)?;
-        let mut folder = table.data_folder();
-        let below = layout.spec.partition_to_path(&partition, layout.schema.clone());
-        if (1..=MAX_FOLDER_BYTES).contains(&below.len()) {
-            folder = format!("{folder}/{below}");
-        }
-
+        let origin = layout.reading.map_or(Origin::Bundle, |(_, id)| Origin::Reading(id));
         let mut file =
-            LocalFile::encode(&layout.schema, std::iter::once(Ok(first)).chain(batches))?;
-        file.description.partition(partition).partition_spec_id(layout.spec.spec_id());
-        file.drop_long_bounds()?;
+            LocalFile::of_rows(layout, origin, std::iter::once(Ok(first)).chain(batches))?;
 
-        let file = progress.retry(|| file.upload(table, &folder))?;
-        progress.count_file(file.file_size_in_bytes());
-        files.push(file);
+        file.set_partition(&layout.partitioning, partition);
+        files.push(upload(&mut file)?);
     }
     Ok(files)
 }
@@ -69,9 +68,35 @@ pub(super) fn write(
 pub(super) struct LocalFile {
     file: File,
     pub description: DataFileBuilder,
+    /// Its path below the folder of the table's data, without its name.
+    pub folder: String,
+    origin: Origin,
 }
 
 impl LocalFile {
+    /// Encodes rows with the columns of a layout.
+    pub fn of_rows(
+        layout: &Layout,
+        origin: Origin,
+        batches: impl Iterator<Item = Result<RecordBatch>>,
+    ) -> Result<Self> {
+        let mut local = LocalFile { origin, ..LocalFile::encode(layout.schema(), batches)? };
+        local.drop_long_bounds()?;
+
+        let uuids = dialect::uuid_ids(&layout.partitioning.schema_json);
+        if !uuids.is_empty() {
+            local
+                .description
+                .file_size_in_bytes(uuids::annotate(&local.file, &uuids).map_err(Error::external)?);
+        }
+        Ok(local)
+    }
+
+    pub fn set_partition(&mut self, partitioning: &Partitioning, partition: Struct) {
+        self.folder = folder_of(partitioning, &partition).unwrap_or_default();
+        self.description.partition(partition);
+    }
+
     pub fn encode(
         schema: &SchemaRef,
         batches: impl Iterator<Item = Result<RecordBatch>>,
@@ -105,7 +130,7 @@ impl LocalFile {
 
         let description =
             complete(writer.close())?.pop().ok_or_else(|| Error::internal("it has no rows"))?;
-        Ok(LocalFile { file, description })
+        Ok(LocalFile { file, description, folder: String::new(), origin: Origin::Bundle })
     }
 
     fn drop_long_bounds(&mut self) -> Result {
@@ -124,11 +149,41 @@ impl LocalFile {
         Ok(())
     }
 
-    pub fn upload(&mut self, table: &Table, folder: &str) -> Result<DataFile> {
-        let url = format!("{folder}/{:016x}{:016x}.parquet", random(), random());
+    pub fn upload(&mut self, table: &Table) -> Result<DataFile> {
+        let url = format!("{}/{}{}", table.data_folder(), self.folder, self.origin.new_name());
 
         failpoint!("iceberg::before_file");
-        table.access("write", &url, |bucket| bucket.upload(&url, &self.file))?;
+        table.store.access("write", &url, |bucket| bucket.upload(&url, &self.file))?;
         self.description.file_path(url).build().map_err(Error::internal)
+    }
+}
+
+fn folder_of(partitioning: &Partitioning, partition: &Struct) -> Option<String> {
+    for (value, field) in partition.iter().zip(partitioning.value_type.fields()) {
+        if let Some(value) = value
+            && !is_printable(&value.as_primitive_literal()?, field.field_type.as_primitive_type()?)
+        {
+            return None;
+        }
+    }
+
+    let path = partitioning.spec.partition_to_path(partition, partitioning.schema.clone());
+    (1..=MAX_FOLDER_BYTES).contains(&path.len()).then(|| path + "/")
+}
+
+/// The library panics when it prints some times before 1970 or after 9999, and long decimals.
+fn is_printable(value: &PrimitiveLiteral, value_type: &PrimitiveType) -> bool {
+    const DAYS_TO_10000: i64 = 2_932_897;
+    const DAY_MICROS: i64 = 86_400_000_000;
+
+    match (value, value_type) {
+        (PrimitiveLiteral::Int(days), PrimitiveType::Date) => {
+            i64::from(*days).abs() < DAYS_TO_10000
+        }
+        (PrimitiveLiteral::Long(_), PrimitiveType::Long) => true,
+        (PrimitiveLiteral::Long(micros), PrimitiveType::Time) => (0..DAY_MICROS).contains(micros),
+        (PrimitiveLiteral::Long(time), _) => (0..DAYS_TO_10000 * DAY_MICROS).contains(time),
+        (_, PrimitiveType::Decimal { precision, .. }) => *precision <= 28,
+        _ => true,
     }
 }

@@ -17,8 +17,16 @@ pub(super) fn key_columns(schema: &Schema, names: &[String]) -> Result<Vec<Neste
     let find = |name: &String| {
         let column = find_column(&columns, name)
             .map(|position| schema.as_struct().fields()[position].clone());
-        column.filter(|column| column.field_type.is_primitive() && !column.field_type.is_floating_type())
-.ok_or_else(|| Error::user(format_args!("could not upsert on '{name}': expected a column that is neither nested nor a float")))
+        match column {
+            Some(column)
+                if column.field_type.is_primitive() && !column.field_type.is_floating_type() =>
+            {
+                Ok(column)
+            }
+            _ => Err(Error::user(format_args!(
+                "could not upsert on '{name}': expected a column that is neither nested nor a float"
+            ))),
+        }
     };
     names.iter().map(find).collect()
 }

@@ -3,54 +3,98 @@
 //! It is set in the same request as their snapshot, and that request fails if another snapshot came first. A property, unlike
 //! the summary of a snapshot, survives the expiry of snapshots.
 
+use super::history::{Order, Snapshot};
+use super::readings::Readings;
 use super::table::Table;
 use crate::kit::advice::ALLOW_REEMIT;
 use crate::kit::bundle::{Committable, Run};
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::hash::random;
 
+const PREFIX: &str = "tidegate.";
+
 /// The progress of the newest run that has committed. All rows of earlier generations are in the table: no checkpoint of a run
 /// completes before it has committed what it has inherited.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Marker {
-    generation: u64,
+    pub generation: u64,
     attempt: u64,
     /// The number of committed segments, by subtask.
     segments: BTreeMap<u32, u64>,
+    /// The snapshot with which it was set, and the place of the job's first one. Earlier versions have stored neither.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot: Option<(i64, Order)>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first: Option<Order>,
+    #[serde(default, skip_serializing_if = "Readings::is_empty")]
+    pub readings: Readings,
 }
 
 impl Marker {
     pub fn property(run: Run) -> String {
-        format!("tidegate.{:016x}", run.lineage)
+        format!("{PREFIX}{:016x}", run.lineage)
+    }
+
+    /// Returns `true` if another job has written to the table, or this one before it started from scratch.
+    pub fn has_others(run: Run, table: &Table) -> bool {
+        let names = table.history.properties.keys();
+        let mut lineages =
+            names.filter_map(|name| u64::from_str_radix(name.strip_prefix(PREFIX)?, 16).ok());
+        lineages.any(|lineage| lineage != run.lineage)
+    }
+
+    /// Returns the marker of a job, whichever run has set it.
+    pub fn stored(run: Run, table: &Table) -> Result<Option<Self>> {
+        let property = Marker::property(run);
+        let stored = table.history.properties.get(&property).map(|json| serde_json::from_str(json));
+        stored.transpose().map_err(|error| {
+            Error::user(format_args!(
+                "invalid property {property} of the table {}: {error}; put back its value",
+                table.name
+            ))
+        })
     }
 
     /// Returns the progress of a run; `None` if another run has taken its place.
     pub fn of(run: Run, table: &Table) -> Result<Option<Self>> {
-        let property = Marker::property(run);
-        let stored = table
-            .metadata
-            .properties()
-            .get(&property)
-            .map(|json| serde_json::from_str::<Marker>(json))
-            .transpose()
-            .map_err(|error| {
-                Error::user(format_args!(
-                    "invalid property {property} of the table {}: {error}; put back its value",
-                    table.name
-                ))
-            })?;
+        Ok(Marker::for_run(Marker::stored(run, table)?, run))
+    }
 
-        Ok(match stored {
+    pub fn for_run(stored: Option<Self>, run: Run) -> Option<Self> {
+        match stored {
             Some(marker) if marker.generation >= run.generation => {
                 (marker.attempt == run.attempt).then_some(marker)
             }
-            _ => Some(Marker {
+            earlier => Some(Marker {
                 generation: run.generation,
                 attempt: run.attempt,
                 segments: BTreeMap::new(),
+                ..earlier.unwrap_or_default()
             }),
+        }
+    }
+
+    /// Returns the update that stores it.
+    pub fn update(&self, run: Run) -> Value {
+        json!({ "action": "set-properties", "updates": { Marker::property(run): json!(self).to_string() } })
+    }
+
+    /// Returns its copy for the summary of its snapshot, which a rollback brings back.
+    pub fn for_summary(&self, run: Run) -> String {
+        let progress =
+            Marker { snapshot: None, first: None, readings: Readings::default(), ..self.clone() };
+        json!((run.lineage, progress)).to_string()
+    }
+
+    pub fn of_snapshot(run: Run, snapshot: &Snapshot) -> Option<Self> {
+        let (lineage, marker): (u64, Marker) =
+            serde_json::from_str(snapshot.summary.tidegate.as_ref()?).ok()?;
+        (lineage == run.lineage).then_some(Marker {
+            snapshot: Some((snapshot.snapshot_id, snapshot.order())),
+            ..marker
         })
     }
 

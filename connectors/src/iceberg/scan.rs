@@ -1,141 +1,142 @@
-//! Reads some columns of a table's Parquet files.
+//! Reads a table's Parquet files, with the limits of the source for such files.
 
+use super::inventory::Listed;
+use super::layout::id_of;
 use super::table::Table;
-use crate::kit::bucket::wait;
-use arrow_array::ArrayRef;
-use bytes::Bytes;
-use iceberg::spec::{DataFile, DataFileFormat, NestedFieldRef};
-use parquet::DecodeResult;
-use parquet::arrow::ProjectionMask;
-use parquet::arrow::arrow_reader::ArrowReaderOptions;
-use parquet::arrow::push_decoder::ParquetPushDecoderBuilder;
-use parquet::file::metadata::{PageIndexPolicy, ParquetMetaData, ParquetMetaDataPushDecoder};
-use parquet::schema::types::{SchemaDescriptor, TypePtr};
+use crate::files::parquet::chunks::Chunks;
+use crate::files::parquet::footer::Footer;
+use crate::kit::bucket::{failure, wait};
+use arrow_array::{ArrayRef, RecordBatch};
+use arrow_schema::{FieldRef, Fields};
+use iceberg::spec::NestedFieldRef;
+use parquet::arrow::arrow_reader::ParquetRecordBatchReader;
 use std::fmt::Display;
+use std::io;
 use std::ops::Range;
-use tidegate_engine::error::{Error, Result};
+use tidegate_engine::error::{Error, Result, catch};
 
-/// The first request reads this much of a file's end. That is the footer, or all of a small file.
-const TAIL_BYTES: u64 = 256 << 10;
-const BATCH_ROWS: usize = 8192;
-
+/// An open file. It yields the batches of all its columns, in the order of the rows.
 pub(super) struct Scan<'a> {
-    table: &'a Table,
-    file: &'a DataFile,
-    tail_start: u64,
-    tail: Bytes,
+    url: &'a str,
+    chunks: Chunks,
+    footer: Footer,
+    positions: Vec<usize>,
+    next_group: usize,
+    batches: Option<ParquetRecordBatchReader>,
 }
 
 impl<'a> Scan<'a> {
-    pub fn open(table: &'a Table, file: &'a DataFile) -> Result<Self> {
-        let size = file.file_size_in_bytes();
-        let mut scan =
-            Scan { table, file, tail_start: size.saturating_sub(TAIL_BYTES), tail: Bytes::new() };
-        if file.file_format() != DataFileFormat::Parquet {
-            return Err(scan.refuse("it is not Parquet"));
-        }
+    pub fn open(table: &Table, file: &'a Listed) -> Result<Self> {
+        let bucket = table.store.access("read", &file.url, Ok)?;
+        let url = file.url.clone();
+        let fetch = move |range: Range<u64>| {
+            let bytes = wait(bucket.fetch(&url, Some(range.clone())))??;
+            let is_whole = bytes.len() as u64 == range.end - range.start;
+            is_whole
+                .then_some(bytes)
+                .ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "it ends too early"))
+        };
 
-        scan.tail = scan.fetch(&(scan.tail_start..size))?;
-        Ok(scan)
+        let chunks = Chunks::fetched_by(fetch, file.bytes);
+        if !file.is_parquet {
+            return Err(explain(&file.url, &chunks, "it is not Parquet"));
+        }
+        let footer = catch(|| Footer::read(&chunks).map_err(Error::user))
+            .map_err(|error| explain(&file.url, &chunks, error))?;
+
+        let positions = (0..footer.arrow.schema().fields().len()).collect();
+        Ok(Scan { url: &file.url, chunks, footer, positions, next_group: 0, batches: None })
     }
 
-    /// Calls `visit` with each batch of these columns, in the order of the rows.
+    fn columns(&self) -> &Fields {
+        self.footer.arrow.schema().fields()
+    }
+
+    /// Calls `visit` with each batch of some columns.
     pub fn read(
-        &self,
+        mut self,
         columns: &[NestedFieldRef],
         mut visit: impl FnMut(&[ArrayRef]) -> Result,
     ) -> Result {
-        let footer = self.footer()?;
-        let schema = footer.file_metadata().schema_descr_ptr();
-        let positions: Vec<_> =
-            columns.iter().map(|column| self.find(column, &schema)).collect::<Result<_>>()?;
-
-        let options = ArrowReaderOptions::new().with_skip_arrow_metadata(true);
-        let projection = ProjectionMask::roots(&schema, positions.iter().copied());
-        let mut decoder =
-            ParquetPushDecoderBuilder::try_new_decoder_with_options(footer.into(), options)
-                .and_then(|builder| {
-                    builder.with_projection(projection).with_batch_size(BATCH_ROWS).build()
-                })
-                .map_err(|error| self.refuse(error))?;
-
-        loop {
-            match decoder.try_decode().map_err(|error| self.refuse(error))? {
-                DecodeResult::NeedsData(ranges) => {
-                    let parts = self.fetch_all(&ranges)?;
-                    decoder.push_ranges(ranges, parts).map_err(|error| self.refuse(error))?;
-                }
-                DecodeResult::Data(batch) => {
-                    let names = positions
-                        .iter()
-                        .map(|position| schema.root_schema().get_fields()[*position].name());
-                    visit(&Vec::from_iter(names.map(|name| batch[name].clone())))?;
-                }
-                DecodeResult::Finished => return Ok(()),
-            }
+        self.positions = columns.iter().map(|column| self.find(column)).collect::<Result<_>>()?;
+        while let Some(batch) = self.next().transpose()? {
+            let arrays: Vec<_> = self
+                .positions
+                .iter()
+                .map(|position| batch[self.columns()[*position].name()].clone())
+                .collect();
+            visit(&arrays).map_err(|error| self.refuse(error))?;
         }
+        Ok(())
     }
 
-    fn find(&self, column: &NestedFieldRef, schema: &SchemaDescriptor) -> Result<usize> {
+    /// Fails unless the file has a plain column with this id, at any depth.
+    pub fn expect_column(&self, id: &str) -> Result {
+        let mut leaves = self
+            .footer
+            .arrow
+            .parquet_schema()
+            .columns()
+            .iter()
+            .map(|leaf| leaf.self_type().get_basic_info());
+        if leaves.any(|leaf| leaf.has_id() && leaf.id().to_string() == id) {
+            return Ok(());
+        }
+        Err(self.refuse(format_args!("it lacks the column with the id {id}")))
+    }
+
+    fn find(&self, column: &NestedFieldRef) -> Result<usize> {
         // Files that were written for another purpose, and added later, have no ids.
-        let is_wanted = |field: &TypePtr| match field.get_basic_info() {
-            info if info.has_id() => info.id() == column.id,
-            info => info.name() == column.name,
+        let is_wanted = |field: &FieldRef| {
+            id_of(field).map_or(*field.name() == column.name, |id| *id == column.id.to_string())
         };
-        schema
-            .root_schema()
-            .get_fields()
+        self.columns()
             .iter()
             .position(is_wanted)
             .ok_or_else(|| self.refuse(format_args!("it lacks the column '{}'", column.name)))
     }
 
-    fn footer(&self) -> Result<ParquetMetaData> {
-        let decoder = ParquetMetaDataPushDecoder::try_new(self.file.file_size_in_bytes())
-            .map_err(|error| self.refuse(error))?;
-        let mut decoder = decoder.with_page_index_policy(PageIndexPolicy::Skip);
-
+    fn next_batch(&mut self) -> Result<Option<RecordBatch>> {
         loop {
-            match decoder.try_decode().map_err(|error| self.refuse(error))? {
-                DecodeResult::NeedsData(ranges) => {
-                    let parts = self.fetch_all(&ranges)?;
-                    decoder.push_ranges(ranges, parts).map_err(|error| self.refuse(error))?;
-                }
-                DecodeResult::Data(footer) => return Ok(footer),
-                DecodeResult::Finished => return Err(self.refuse("it has no footer")),
+            if let Some(batch) = self.batches.as_mut().and_then(Iterator::next) {
+                return batch.map(Some).map_err(Error::user);
             }
+            let Some(group) = self.footer.arrow.metadata().row_groups().get(self.next_group) else {
+                return Ok(None);
+            };
+
+            if group.num_rows() > 0 {
+                let ranges = group.columns().iter().map(|column| column.byte_range());
+                self.chunks.enter(ranges.map(|(start, length)| start + length));
+                self.batches = Some(
+                    self.footer
+                        .decode(&self.chunks, self.next_group, &self.positions, 0)
+                        .map_err(Error::user)?,
+                );
+            }
+            self.next_group += 1;
         }
     }
 
-    fn fetch_all(&self, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
-        ranges.iter().map(|range| self.fetch(range)).collect()
+    fn refuse(&self, reason: impl Display) -> Error {
+        explain(self.url, &self.chunks, reason)
     }
+}
 
-    fn fetch(&self, range: &Range<u64>) -> Result<Bytes> {
-        let length = range.end.saturating_sub(range.start) as usize;
-        let in_tail = range
-            .start
-            .checked_sub(self.tail_start)
-            .and_then(|start| self.tail.get(start as usize..)?.get(..length));
-        if let Some(bytes) = in_tail {
-            return Ok(self.tail.slice_ref(bytes));
-        }
+impl Iterator for Scan<'_> {
+    type Item = Result<RecordBatch>;
 
-        let url = self.file.file_path();
-        let bytes = self
-            .table
-            .access("read", url, |bucket| wait(bucket.fetch(url, Some(range.clone())))?)?;
-        if bytes.len() != length {
-            return Err(self.refuse("it ends too early"));
-        }
-        Ok(bytes)
+    fn next(&mut self) -> Option<Self::Item> {
+        // The library panics on some damaged files.
+        catch(|| self.next_batch()).map_err(|error| self.refuse(error)).transpose()
     }
+}
 
-    pub fn refuse(&self, reason: impl Display) -> Error {
-        Error::user(format_args!(
-            "could not find the old rows of {} in {}: {reason}; rewrite that file with another engine",
-            self.table.name,
-            self.file.file_path()
-        ))
+fn explain(url: &str, chunks: &Chunks, reason: impl Display) -> Error {
+    match chunks.take_error() {
+        Some(error) => failure("read", url)(error),
+        None => Error::user(format_args!(
+            "could not find the old rows in {url}: {reason}; rewrite that file with another engine"
+        )),
     }
 }

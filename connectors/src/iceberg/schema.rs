@@ -1,20 +1,30 @@
 //! Compares a type with its table. Creates the table, or adds the columns that it lacks.
 
 use super::catalog::Catalog;
+use super::expiry::EXPIRES;
 use super::keys::key_columns;
+use super::layout::Layout;
+use super::new_columns::new_column;
+use super::partitioning::{self, NewManifest, new_entry};
 use super::table::Table;
-use crate::format::columns::conform::{conform, find_column};
+use crate::format::columns::conform::find_column;
 use crate::kit::advice::PARTITION_BY;
+use crate::kit::bucket::explained;
 use arrow_array::StructArray;
 use arrow_schema::{DataType, Field, Fields};
 use iceberg::arrow::schema_to_arrow_schema;
 use iceberg::spec::{
-    ListType, MapType, NestedField, NestedFieldRef, PartitionSpec, PrimitiveType, Schema,
-    StructType, Transform, Type,
+    DataContentType, DataFileBuilder, DataFileFormat, FormatVersion, ManifestContentType,
+    PartitionSpec, Schema, Transform,
 };
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
-use tidegate_engine::error::{Error, Result};
+use std::collections::{BTreeMap, BTreeSet};
+use tidegate_engine::error::{Error, Result, catch};
+
+/// The property of a table that a sink has created.
+pub(super) const IS_CREATED: &str = "tidegate.created";
+
+const FORMAT_VERSION: &str = "format-version";
 
 const EXPECTED_PARTITION: &str =
     "expected a column, year(..), month(..), day(..), hour(..), bucket(16, ..) or truncate(4, ..)";
@@ -27,6 +37,8 @@ pub(super) struct Wanted<'a> {
     pub key: &'a [String],
     /// `true` if the key claims to be that of the table, as a `PRIMARY KEY` does.
     pub is_primary_key: bool,
+    pub location: Option<&'a str>,
+    pub properties: &'a BTreeMap<String, String>,
 }
 
 impl Wanted<'_> {
@@ -63,6 +75,42 @@ impl Wanted<'_> {
         Ok(table)
     }
 
+    /// Fails if a field has lost the column that it has filled. Without the ids of those, any column of the past counts.
+    pub fn check_filled(&self, table: &Table, filled: &[i32]) -> Result {
+        let present = Layout::of(table)?.columns;
+        let past = table.metadata.schemas_iter().flat_map(|schema| schema.as_struct().fields());
+        let past: Fields = past
+            .filter(|column| filled.is_empty() || filled.contains(&column.id))
+            .map(|column| Field::new(&column.name, DataType::Null, true))
+            .collect();
+
+        let mut names = self.columns.iter().map(|field| field.name());
+        match names.find(|name| {
+            find_column(&present, name).is_none() && find_column(&past, name).is_some()
+        }) {
+            Some(name) => Err(lost_column(table, name)),
+            None => Ok(()),
+        }
+    }
+
+    /// Gives an existing table the properties that the program names.
+    pub fn set_properties(&self, table: &Table, catalog: &mut Catalog) -> Result {
+        let mut changed = self.properties.clone();
+        changed.retain(|name, value| {
+            name != FORMAT_VERSION && table.history.properties.get(name) != Some(value)
+        });
+        if changed.is_empty() {
+            return Ok(());
+        }
+
+        let answer = catalog.commit(
+            table,
+            Vec::new(),
+            json!([{ "action": "set-properties", "updates": changed }]),
+        )?;
+        answer.map(drop).ok_or_else(|| table.conflict())
+    }
+
     /// Returns the table with a column for each field.
     pub fn add_columns(&self, mut table: Table, catalog: &mut Catalog) -> Result<Table> {
         /// Other jobs may add their columns at the same time.
@@ -70,8 +118,8 @@ impl Wanted<'_> {
 
         for _ in 0..TRIES {
             let metadata = &table.metadata;
-            let schema = self.extended_schema(&table)?;
-            if schema.highest_field_id() <= metadata.last_column_id() {
+            let (schema, last_id) = self.extended_schema(&table)?;
+            if last_id == metadata.last_column_id() {
                 return Ok(table);
             }
 
@@ -80,7 +128,7 @@ impl Wanted<'_> {
                 json!({ "type": "assert-last-assigned-field-id", "last-assigned-field-id": metadata.last_column_id() }),
             ];
             let updates = json!([
-                { "action": "add-schema", "schema": schema, "last-column-id": schema.highest_field_id() },
+                { "action": "add-schema", "schema": schema, "last-column-id": last_id },
                 { "action": "set-current-schema", "schema-id": -1 },
             ]);
             catalog.commit(&table, requirements, updates)?;
@@ -108,9 +156,19 @@ impl Wanted<'_> {
         }
 
         let spec = self.partition_spec(&schema)?;
-        Ok(
-            json!({ "schema": schema, "partition-spec": spec, "properties": { "format-version": "2" } }),
-        )
+        try_manifest(&Layout::new(json!(schema), spec.clone())?)?;
+
+        let mut properties = json!({ FORMAT_VERSION: "2", IS_CREATED: "true", EXPIRES: "true", "write.metadata.delete-after-commit.enabled": "true" });
+        for (name, value) in self.properties {
+            properties[name] = value.as_str().into();
+        }
+
+        let mut table =
+            json!({ "schema": schema, "partition-spec": spec, "properties": properties });
+        if let Some(location) = self.location {
+            table["location"] = location.into();
+        }
+        Ok(table)
     }
 
     fn check_key(&self, schema: &Schema, table: &str) -> Result {
@@ -129,9 +187,9 @@ impl Wanted<'_> {
         )))
     }
 
-    /// Returns the table's schema with columns for new optional fields. Fails unless the records fit that.
-    fn extended_schema(&self, table: &Table) -> Result<Schema> {
-        let Table { name, metadata, .. } = table;
+    /// Returns the table's schema with columns for new optional fields, and its last id. Fails unless the records fit that.
+    fn extended_schema(&self, table: &Table) -> Result<(Value, i32)> {
+        let metadata = &table.metadata;
         let current = metadata.current_schema();
         let present = schema_to_arrow_schema(current).map_err(Error::user)?.fields;
         let mut last_id = metadata.last_column_id();
@@ -143,35 +201,54 @@ impl Wanted<'_> {
 
         let schema_id =
             metadata.schemas_iter().map(|schema| schema.schema_id()).max().unwrap_or(0) + 1;
-        let schema = Schema::clone(current)
-            .into_builder()
-            .with_schema_id(schema_id)
-            .with_fields(added)
-            .build()
-            .map_err(Error::user)?;
-        let columns = schema_to_arrow_schema(&schema).map_err(Error::user)?.fields;
-        if let Err(misfit) = conform(&StructArray::new_null(self.columns.clone(), 0), &columns) {
+        let mut schema = table.schema();
+        let old = schema["fields"].as_array().cloned().unwrap_or_default();
+        schema["fields"] = old.into_iter().chain(added.map(|column| json!(column))).collect();
+        schema["schema-id"] = schema_id.into();
+
+        self.check_layout(
+            &Layout::new(schema.clone(), PartitionSpec::clone(metadata.default_partition_spec()))?,
+            table,
+        )?;
+        Ok((schema, last_id))
+    }
+
+    fn check_layout(&self, layout: &Layout, table: &Table) -> Result {
+        let Table { name, metadata, .. } = table;
+        let schema = layout.schema();
+
+        for column in &layout.unwritable {
+            let column_name = column["name"].as_str().unwrap_or_default();
+            let has_field = find_column(&self.columns, column_name).is_some()
+                && find_column(&layout.columns, column_name).is_none();
+            if has_field || column["required"] == true {
+                return Err(Error::user(format_args!(
+                    "the sink can't write the column '{column_name}' of the table {name}, whose type is {}; make it optional, and give it no field",
+                    column["type"]
+                )));
+            }
+        }
+        if let Err(reason) = layout.conform(&StructArray::new_null(self.columns.clone(), 0)) {
             return Err(Error::user(format_args!(
-                "the records don't fit the table {name}: {}; change the type or the table (a new field of the record gets its \
-                 column if it may be null)",
-                misfit.describe("field")
+                "the records don't fit the table {name}: {reason}; change the type or the table (a new field of the record gets its \
+                 column if it may be null)"
             )));
         }
 
         if !self.key.is_empty() {
-            self.check_key(&schema, name)?;
+            self.check_key(schema, name)?;
             table.check_upserts()?;
         }
 
-        let actual = describe(metadata.default_partition_spec(), &schema);
-        let wanted = describe(&self.partition_spec(&schema)?, &schema);
+        let actual = describe(metadata.default_partition_spec(), schema);
+        let wanted = describe(&self.partition_spec(schema)?, schema);
         if !wanted.is_empty() && wanted != actual {
             return Err(Error::user(format_args!(
                 "the table {name} is partitioned by [{actual}], and the sink by [{wanted}]; remove {PARTITION_BY}, \
                  or change the table"
             )));
         }
-        Ok(schema)
+        try_manifest(layout)
     }
 
     fn partition_spec(&self, schema: &Schema) -> Result<PartitionSpec> {
@@ -194,6 +271,48 @@ impl Wanted<'_> {
         }
         spec.build().map_err(Error::user)
     }
+}
+
+pub(super) fn lost_column(table: &Table, column: &str) -> Error {
+    Error::user(format_args!(
+        "the table {} has lost its column '{column}'; remove that field from the records or add the column again, and resume from the checkpoint",
+        table.name
+    ))
+}
+
+/// Fails unless a manifest can be written and read. Later, a checkpoint would hold rows that no run can commit.
+fn try_manifest(layout: &Layout) -> Result {
+    let partitioning = &layout.partitioning;
+    let mut file = DataFileBuilder::default();
+    file.content(DataContentType::Data)
+        .file_path(String::new())
+        .file_format(DataFileFormat::Parquet)
+        .record_count(1)
+        .file_size_in_bytes(1);
+    file.partition(partitioning.spec.fields().iter().map(|_| None).collect());
+
+    let manifest = NewManifest {
+        url: "trial".to_owned(),
+        snapshot: 1,
+        version: FormatVersion::V2,
+        content: ManifestContentType::Data,
+    };
+    let tried = catch(|| {
+        layout
+            .partitions_of(&StructArray::new_null(layout.columns.clone(), 0).into())
+            .map_err(Error::user)?;
+        let (bytes, listed) = partitioning
+            .encode(&manifest, vec![new_entry(file.build().map_err(Error::internal)?)])?;
+        partitioning::decode(&bytes, &listed).map(drop)
+    });
+
+    let fields = describe(&partitioning.spec, layout.schema());
+    tried.map_err(|error| {
+        explained(
+            format_args!("the sink can't write the partitions [{fields}], so choose other ones"),
+            &error,
+        )
+    })
 }
 
 fn parse_partition(text: &str) -> Option<(&str, Transform)> {
@@ -230,42 +349,4 @@ fn describe(spec: &PartitionSpec, schema: &Schema) -> String {
             )
         });
     Vec::from_iter(fields).join(", ")
-}
-
-fn new_column(field: &Field, last_id: &mut i32) -> NestedFieldRef {
-    *last_id += 1;
-    let id = *last_id;
-    let mut part = |field| new_column(field, last_id);
-
-    let column_type = match field.data_type() {
-        DataType::Struct(fields) => {
-            Type::Struct(StructType::new(fields.iter().map(|field| part(field)).collect()))
-        }
-        DataType::List(item) => Type::List(ListType::new(part(item))),
-        DataType::Map(entry, _) if let DataType::Struct(pair) = entry.data_type() => {
-            Type::Map(MapType::new(part(&pair[0]), part(&pair[1])))
-        }
-        plain => Type::Primitive(primitive_type(plain)),
-    };
-    NestedField::new(id, field.name(), column_type, !field.is_nullable()).into()
-}
-
-fn primitive_type(data_type: &DataType) -> PrimitiveType {
-    match data_type {
-        DataType::Boolean => PrimitiveType::Boolean,
-        DataType::UInt32 | DataType::Int64 | DataType::UInt64 => PrimitiveType::Long,
-        narrow if narrow.is_integer() => PrimitiveType::Int,
-        DataType::Float32 => PrimitiveType::Float,
-        DataType::Float64 => PrimitiveType::Double,
-        DataType::Date32 => PrimitiveType::Date,
-        DataType::Decimal128(precision, scale) => PrimitiveType::Decimal {
-            precision: (*precision).into(),
-            scale: scale.unsigned_abs().into(),
-        },
-        DataType::Time32(_) | DataType::Time64(_) => PrimitiveType::Time,
-        DataType::Timestamp(_, None) => PrimitiveType::Timestamp,
-        DataType::Timestamp(_, Some(_)) => PrimitiveType::Timestamptz,
-        DataType::Binary => PrimitiveType::Binary,
-        _ => PrimitiveType::String,
-    }
 }

@@ -1,52 +1,64 @@
-//! One version of a table, and the access to its files that the catalog has handed out with it.
+//! One version of a table.
 
+use super::dialect;
+use super::history::History;
+use super::partitioning::{self, Partitioning};
+use super::store::{Credentials, Store};
 use crate::files::source::objects::is_object;
-use crate::kit::bucket::{Bucket, failure, wait};
-use bytes::Bytes;
+use crate::kit::bucket::explained;
 use iceberg::spec::{
-    FormatVersion, Manifest, ManifestEntryRef, ManifestFile, ManifestList, TableMetadata,
+    FormatVersion, ManifestEntry, ManifestFile, ManifestList, PartitionSpec, TableMetadata,
 };
 use serde::Deserialize;
-use serde_json::{Map, Value};
-use std::ops::ControlFlow::Continue;
-use std::sync::OnceLock;
-use tidegate_engine::error::{Error, Result};
-use tidegate_object_storage::environment;
+use serde_json::value::RawValue;
+use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
+use std::str::FromStr;
+use tidegate_engine::error::{Error, ErrorKind, Result};
 
-/// Iceberg's settings for stores, and the variables with the same meaning.
-const VARIABLES: [(&str, &str); 7] = [
-    ("s3.access-key-id", "AWS_ACCESS_KEY_ID"),
-    ("s3.secret-access-key", "AWS_SECRET_ACCESS_KEY"),
-    ("s3.session-token", "AWS_SESSION_TOKEN"),
-    ("s3.endpoint", "AWS_ENDPOINT_URL_S3"),
-    ("client.region", "AWS_REGION"),
-    ("s3.region", "AWS_REGION"),
-    ("gcs.oauth2.token", "GOOGLE_BEARER_TOKEN"),
-];
+/// The parts of the metadata that grow with each commit. As trees, they would take ten times their size.
+const PARTS_OF_HISTORY: [&str; 5] =
+    ["snapshots", "snapshot-log", "metadata-log", "statistics", "partition-statistics"];
 
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
-struct Loaded {
-    metadata: Value,
+struct Loaded<'a> {
+    #[serde(borrow)]
+    metadata: BTreeMap<String, &'a RawValue>,
     #[serde(default)]
     config: Value,
     storage_credentials: Option<Vec<Credentials>>,
 }
 
-#[derive(Deserialize)]
-struct Credentials {
-    prefix: String,
-    config: Value,
+impl Loaded<'_> {
+    /// Returns the metadata with no snapshot but the current one.
+    fn present(&self, history: &History) -> serde_json::Result<Value> {
+        let mut present = json!({});
+        for (name, part) in
+            self.metadata.iter().filter(|(name, _)| !PARTS_OF_HISTORY.contains(&name.as_str()))
+        {
+            present[name] = serde_json::from_str(part.get())?;
+        }
+
+        if let Some(position) = history.position_of_current() {
+            let snapshots: Vec<&RawValue> = serde_json::from_str(self.metadata["snapshots"].get())?;
+            present["snapshots"] = json!([snapshots[position]]);
+        }
+        Ok(present)
+    }
 }
 
 pub(super) struct Table {
     pub name: String,
+    /// It has only the current snapshot, and its schemas are in the library's [dialect].
     pub metadata: TableMetadata,
+    /// It may have only the newest snapshot of each branch and tag.
+    pub history: History,
+    pub store: Store,
+    /// The token for commits to this table, if it has its own.
+    pub token: Option<String>,
+    schemas: Vec<Value>,
     main_branch: Map<String, Value>,
-    /// The variables that replace those of the environment.
-    variables: Vec<(String, String)>,
-    /// The client for the table's location, if it has its own variables.
-    bucket: OnceLock<Bucket>,
 }
 
 impl Table {
@@ -55,38 +67,94 @@ impl Table {
         let refuse = |reason: &dyn std::fmt::Display| {
             Error::user(format_args!("could not use the table {name}: {reason}"))
         };
-        let Loaded { metadata, config, storage_credentials } =
-            serde_json::from_slice(answer).map_err(|error| refuse(&error))?;
-        let main_branch = metadata["refs"]["main"].as_object().cloned().unwrap_or_default();
-        let metadata = TableMetadata::deserialize(metadata).map_err(|error| refuse(&error))?;
+        let table = Table::decode(name, answer, defaults).map_err(|error| refuse(&error))?;
 
-        let location = metadata.location();
+        let location = table.metadata.location();
         if !is_object(location.as_ref()) {
             return Err(refuse(&format_args!(
                 "it is in {location}, and only tables in buckets are supported"
             )));
         }
-        if metadata.properties().contains_key("encryption.key-id") {
+        if table.metadata.properties().contains_key("encryption.key-id") {
             return Err(refuse(&"encrypted tables are not supported"));
         }
+        Ok(table)
+    }
 
-        let closest = storage_credentials
-            .iter()
-            .flatten()
-            .filter(|credentials| format!("{location}/").starts_with(&credentials.prefix))
-            .max_by_key(|credentials| credentials.prefix.len());
-        let variables = [defaults, &config]
-            .into_iter()
-            .chain(closest.map(|credentials| &credentials.config))
-            .flat_map(variables_of)
-            .collect();
+    fn decode(name: &str, answer: &[u8], defaults: &Value) -> serde_json::Result<Self> {
+        let loaded: Loaded<'_> = serde_json::from_slice(answer)?;
+        let history = History::parse(answer)?;
+        let mut metadata = loaded.present(&history)?;
+        let main_branch = metadata["refs"].take()["main"].as_object().cloned().unwrap_or_default();
+
+        // Format version 1 may have a single schema.
+        let single = metadata["schema"].take();
+        if !metadata["schemas"].is_array() {
+            metadata["current-schema-id"] = single["schema-id"].as_i64().unwrap_or(0).into();
+        }
+        let schemas = metadata["schemas"].as_array().cloned().unwrap_or(vec![single]);
+        metadata["schemas"] = schemas.iter().cloned().map(dialect::for_library).collect();
+
+        let Loaded { config, storage_credentials, .. } = loaded;
         Ok(Table {
             name: name.to_owned(),
-            metadata,
+            metadata: TableMetadata::deserialize(metadata)?,
+            history,
+            store: Store::new([defaults, &config], storage_credentials.unwrap_or_default()),
+            token: config["token"].as_str().map(str::to_owned),
+            schemas,
             main_branch,
-            variables,
-            bucket: OnceLock::new(),
         })
+    }
+
+    /// Returns the numbers on which a new snapshot depends.
+    pub fn version(&self) -> (Option<i64>, i64) {
+        (self.metadata.current_snapshot_id(), self.metadata.last_sequence_number())
+    }
+
+    pub fn property<T: FromStr>(&self, name: &str) -> Option<T> {
+        self.history.property(name)
+    }
+
+    /// Returns the current schema as the catalog has it.
+    pub fn schema(&self) -> Value {
+        self.schema_with_id(self.metadata.current_schema_id())
+    }
+
+    fn schema_with_id(&self, id: i32) -> Value {
+        let has_id = |schema: &&Value| schema["schema-id"].as_i64().unwrap_or(0) == i64::from(id);
+        self.schemas.iter().find(has_id).cloned().unwrap_or_default()
+    }
+
+    /// Returns a partitioning with the newest schema that has its columns.
+    pub fn partitioning(&self, id: i32) -> Result<Partitioning> {
+        let spec = self.metadata.partition_spec_by_id(id).ok_or_else(|| {
+            Error::user(format_args!(
+                "the table {} has files of the unknown partitioning {id}",
+                self.name
+            ))
+        })?;
+
+        let current = self.metadata.current_schema_id();
+        let fitting = self.metadata.schemas_iter().filter(|schema| {
+            spec.fields().iter().all(|field| schema.field_by_id(field.source_id).is_some())
+        });
+        let newest =
+            fitting.map(|schema| schema.schema_id()).max_by_key(|id| (*id == current, *id));
+        Partitioning::new(
+            self.schema_with_id(newest.unwrap_or(current)),
+            PartitionSpec::clone(spec),
+        )
+    }
+
+    /// Returns the requirement that no other snapshot has come first.
+    pub fn same_main_branch(&self) -> Value {
+        json!({ "type": "assert-ref-snapshot-id", "ref": "main", "snapshot-id": self.metadata.current_snapshot_id() })
+    }
+
+    /// Returns the error for a commit that has come too late.
+    pub fn conflict(&self) -> Error {
+        Error::external(format_args!("another writer has changed the table {} first", self.name))
     }
 
     /// Returns the update that makes a snapshot the current one, and keeps the branch's rules for expiry.
@@ -100,7 +168,17 @@ impl Table {
 
     /// Fails if the bucket refuses the keys.
     pub fn check_access(&self) -> Result {
-        self.list(&format!("{}/_tidegate", self.data_folder())).map(drop)
+        let folder = self.own_folder();
+        match self.store.list(&folder) {
+            // A listing leaves no trace, but the sink needs no right to it.
+            Err(refusal) if refusal.kind() != ErrorKind::External => {
+                let probe = format!("{folder}/probe");
+                self.store.write(&probe, Vec::new())?;
+                self.store.discard(&[probe]);
+                Ok(())
+            }
+            listed => listed.map(drop),
+        }
     }
 
     /// Fails unless the table takes files of deleted positions.
@@ -116,23 +194,29 @@ impl Table {
 
     /// Returns the manifests of the current snapshot.
     pub fn manifests(&self) -> Result<Vec<ManifestFile>> {
-        let Some(snapshot) = self.metadata.current_snapshot() else { return Ok(Vec::new()) };
+        self.metadata
+            .current_snapshot()
+            .map_or(Ok(Vec::new()), |snapshot| self.manifests_in(snapshot.manifest_list()))
+    }
 
-        let url = snapshot.manifest_list();
-        let list =
-            ManifestList::parse_with_version(&self.read(url)?, self.metadata.format_version())
-                .map_err(damaged(url))?;
+    pub fn manifests_in(&self, url: &str) -> Result<Vec<ManifestFile>> {
+        let list = ManifestList::parse_with_version(
+            &self.store.read(url)?,
+            self.metadata.format_version(),
+        )
+        .map_err(|error| Error::user(format_args!("could not read {url}: {error}")))?;
         Ok(list.consume_entries().into_iter().collect())
     }
 
-    pub fn live_entries(
-        &self,
-        manifest: &ManifestFile,
-    ) -> Result<impl Iterator<Item = ManifestEntryRef>> {
+    pub fn live_entries(&self, manifest: &ManifestFile) -> Result<Vec<ManifestEntry>> {
         let url = &manifest.manifest_path;
-        let (entries, _) =
-            Manifest::parse_avro(&self.read(url)?).map_err(damaged(url))?.into_parts();
-        Ok(entries.into_iter().filter(|entry| entry.is_alive()))
+        partitioning::decode(&self.store.read(url)?, manifest)
+            .map_err(|error| explained(format_args!("could not read {url}"), &error))
+    }
+
+    /// Returns the folder for the sink's files that no snapshot has.
+    pub fn own_folder(&self) -> String {
+        format!("{}/_tidegate", self.data_folder())
     }
 
     pub fn data_folder(&self) -> String {
@@ -149,81 +233,4 @@ impl Table {
             None => format!("{}/{default}", self.metadata.location().trim_end_matches('/')),
         }
     }
-
-    /// Sends requests about a file or a folder. `action` names them in errors.
-    pub fn access<R>(
-        &self,
-        action: &str,
-        url: &str,
-        requests: impl FnOnce(Bucket) -> std::io::Result<R>,
-    ) -> Result<R> {
-        let open =
-            || Bucket::with_variables(url, &[environment(), self.variables.clone()].concat());
-        let bucket = match self.bucket.get() {
-            _ if self.variables.is_empty() => Bucket::of(url),
-            _ if !url.starts_with(self.metadata.location()) => open(),
-            Some(bucket) => Ok(bucket.clone()),
-            None => open().map(|bucket| self.bucket.get_or_init(|| bucket).clone()),
-        };
-        bucket.and_then(requests).map_err(failure(action, url))
-    }
-
-    pub fn read(&self, url: &str) -> Result<Bytes> {
-        self.access("read", url, |bucket| wait(bucket.fetch(url, None))?)
-    }
-
-    pub fn write(&self, url: &str, bytes: Vec<u8>) -> Result {
-        self.access("write", url, |bucket| bucket.put(url, bytes))
-    }
-
-    /// Deletes a file that nothing refers to. If that fails, it stays until the table's orphans are removed.
-    pub fn discard(&self, url: &str) {
-        let _ = self.access("delete", url, |bucket| bucket.delete(url));
-    }
-
-    pub fn list(&self, folder: &str) -> Result<Vec<String>> {
-        let mut urls = Vec::new();
-        let add = |url, _| {
-            urls.push(url);
-            Continue(())
-        };
-        self.access("list", folder, |bucket| bucket.list(folder, None, add))?;
-        Ok(urls)
-    }
-}
-
-fn damaged(url: &str) -> impl Fn(iceberg::Error) -> Error {
-    move |error| Error::user(format_args!("could not read {url}: {error}"))
-}
-
-fn variables_of(config: &Value) -> Vec<(String, String)> {
-    let mut variables = Vec::new();
-    if config["s3.access-key-id"].is_string() {
-        // The token of other keys would make these invalid.
-        variables.push(("AWS_SESSION_TOKEN", ""));
-    }
-    variables.extend(
-        VARIABLES
-            .iter()
-            .filter_map(|(setting, variable)| Some((*variable, config[setting].as_str()?))),
-    );
-
-    // Azure's setting ends with the name of the account.
-    let signatures = config
-        .as_object()
-        .into_iter()
-        .flatten()
-        .filter(|(setting, _)| setting.starts_with("adls.sas-token."));
-    variables.extend(
-        signatures.filter_map(|(_, token)| Some(("AZURE_STORAGE_SAS_TOKEN", token.as_str()?))),
-    );
-
-    variables.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
-}
-
-/// Waits for work of the library on local files or in memory.
-pub(super) fn complete<T: Send>(
-    work: impl Future<Output = iceberg::Result<T>> + Send,
-) -> Result<T> {
-    wait(work).map_err(Error::external)?.map_err(Error::external)
 }

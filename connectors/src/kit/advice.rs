@@ -86,6 +86,7 @@ declare_advice! {
     CATALOG_TLS = ".tls(..)";
     WAREHOUSE = ".warehouse(..)";
     PARTITION_BY = ".partition_by(..)";
+    LOCATION = ".location(..)";
 
     // Kafka
     BROKERS = ".bootstrap_servers(\"host:port\")";
@@ -111,4 +112,9 @@ declare_advice! {
     SLOT = ".slot(..)";
     PUBLICATION = ".publication(..)";
     RESTART_SNAPSHOT = ".restart_snapshot()";
+    READ_AGAIN = ".read_again(..)";
+    READ_ALL_AGAIN = ".read_all_again(..)";
+    KEEP_PARTITIONS = ".keep_dropped_partitions()";
+    OWNS_TABLE = ".owns_table()";
+    KEEP_ROWS = "call .with_old_rows() right after the source";
 }

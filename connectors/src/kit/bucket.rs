@@ -134,7 +134,7 @@ impl Bucket {
                 return io::Error::new(ErrorKind::NotFound, "it doesn't exist");
             }
             (_, Some(404 | 416)) => ErrorKind::NotFound,
-            (_, Some(401 | 403)) => ErrorKind::PermissionDenied,
+            (_, Some(401 | 403 | 405)) => ErrorKind::PermissionDenied,
             _ => ErrorKind::HostUnreachable,
         };
 
@@ -261,10 +261,15 @@ impl Bucket {
                 parts.wait_for_capacity(CONCURRENT_PARTS).await
             })
         });
-        if sent.is_err() {
+        if let Err(error) = sent {
             // If this fails too, the parts remain until a lifecycle rule of the bucket deletes them.
             let _ = self.ask(parts.abort());
-            return sent;
+            // A store that has forgotten the upload takes a new one.
+            return Err(if error.kind() == ErrorKind::NotFound {
+                io::Error::other("the store has dropped the upload")
+            } else {
+                error
+            });
         }
 
         match self.ask(parts.finish()) {

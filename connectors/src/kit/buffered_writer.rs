@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use tidegate_engine::checkpoint::CheckpointId;
+use tidegate_engine::checkpoint::marks::Step;
 use tidegate_engine::error::Result;
 use tidegate_engine::observe::RecordTap;
 use tidegate_engine::sink::{SinkWriter, TwoPhaseCommit};
@@ -171,6 +172,11 @@ impl<T: 'static, I: Send + 'static, F: FillBuffer<T, I>> SinkWriter<T> for Buffe
 
     fn flushed(&mut self) -> Result<bool> {
         self.buffer.thread.flushed()
+    }
+
+    fn mark(&mut self, step: Step, reading: u64) -> Result {
+        self.buffer.hand_over()?;
+        self.buffer.thread.mark(step, reading)
     }
 
     fn two_phase(&mut self) -> Option<&mut dyn TwoPhaseCommit> {

@@ -15,6 +15,8 @@ mod segment;
 mod spool;
 mod writer;
 
+#[cfg(feature = "iceberg")]
+pub(crate) use committable::find_bundles;
 pub(crate) use committable::{Committable, Run};
 pub(crate) use committer::{Committer, Progress};
 pub(crate) use partitions::{Limits, Partitions};
@@ -22,6 +24,7 @@ pub(crate) use segment::{Contents, Piece, Segment, SegmentBuilder};
 pub use writer::BundleWriter;
 
 use std::time::Duration;
+use tidegate_engine::checkpoint::marks::Step;
 use tidegate_engine::error::Result;
 use tidegate_engine::metrics::Descriptions;
 
@@ -58,6 +61,16 @@ pub trait Rows: 'static {
 
     /// Forgets the partitions, because the next record begins a new bundle.
     fn end_bundle(&mut self) {}
+
+    /// Takes a step of a reading, between two bundles. Returns a segment without rows if the target must hear of it.
+    fn mark(&mut self, _step: Step, _reading: u64) -> Option<Pack> {
+        None
+    }
+
+    /// Returns the ids of the table's columns that the rows fill.
+    fn column_ids(&self) -> Vec<i32> {
+        Vec::new()
+    }
 
     /// Returns `true` once the dead letters before the last [`Rows::take`] are written, and more have room.
     fn has_written_letters(&self) -> Result<bool> {

@@ -6,6 +6,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt;
 use tidegate_engine::build::{OpenContext, Prototype};
+use tidegate_engine::checkpoint::marks::Step;
 use tidegate_engine::checkpoint::schema::has_same_schema;
 use tidegate_engine::checkpoint::{CheckpointId, StateParameters, codec, stored_name};
 use tidegate_engine::error::Result;
@@ -124,6 +125,10 @@ pub trait TransactionalSink<T>: Clone + Send + 'static {
     /// Writes a record as part of the transaction.
     fn write(&mut self, transaction: &mut Self::Transaction, record: T) -> Result;
 
+    /// Adds a step of a reading to the transaction.
+    #[doc(hidden)]
+    fn mark(&mut self, _transaction: &mut Self::Transaction, _step: Step, _reading: u64) {}
+
     /// Makes sure that the transaction can be committed even if this process dies. No record follows.
     ///
     /// Must fail if the external system will reject a record. After it, a checkpoint holds the transaction: each later
@@ -233,19 +238,35 @@ struct Transactions<T, S: TransactionalSink<T>> {
     checkpointed: bool,
 }
 
-impl<T: Send + 'static, S: TransactionalSink<T>> BlockingWriter<T> for Transactions<T, S> {
-    fn write(&mut self, records: &mut Vec<T>) -> Result {
-        let transaction = match &mut self.open {
+impl<T, S: TransactionalSink<T>> Transactions<T, S> {
+    /// Returns the sink with its open transaction.
+    fn opened(&mut self) -> Result<(&mut S, &mut S::Transaction)> {
+        let transaction = match self.open.take() {
             Some(transaction) => transaction,
             // Only now, so that a subtask without records leaves the external system alone.
             None => {
                 let begun = self.sink.begin_transaction(self.next)?;
                 self.next.number += 1;
-                self.open.insert(begun)
+                begun
             }
         };
+        Ok((&mut self.sink, self.open.insert(transaction)))
+    }
+}
 
-        records.drain(..).try_for_each(|record| self.sink.write(transaction, record))
+impl<T: Send + 'static, S: TransactionalSink<T>> BlockingWriter<T> for Transactions<T, S> {
+    fn write(&mut self, records: &mut Vec<T>) -> Result {
+        let (sink, transaction) = self.opened()?;
+        records.drain(..).try_for_each(|record| sink.write(transaction, record))
+    }
+
+    fn mark(&mut self, step: Step, reading: u64) -> Result {
+        // Each checkpoint commits all rows anyway.
+        if step != Step::Flush {
+            let (sink, transaction) = self.opened()?;
+            sink.mark(transaction, step, reading);
+        }
+        Ok(())
     }
 
     fn prepare(&mut self) -> Result<Vec<u8>> {

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::thread::{self, JoinHandle};
+use tidegate_engine::checkpoint::marks::Step;
 use tidegate_engine::error::{Error, Result, catch};
 use tidegate_engine::sync::Mutex;
 use tidegate_engine::waker::Waker;
@@ -19,6 +20,11 @@ pub(crate) trait BlockingWriter<T = u8>: Send + 'static {
 
     /// Finishes the current file; the next item begins a new one.
     fn roll(&mut self) -> Result {
+        Ok(())
+    }
+
+    /// Takes a step of a reading.
+    fn mark(&mut self, _step: Step, _reading: u64) -> Result {
         Ok(())
     }
 
@@ -45,6 +51,7 @@ pub(crate) trait BlockingWriter<T = u8>: Send + 'static {
 enum Order<T> {
     Write(Vec<T>),
     Roll,
+    Mark(Step, u64),
     Flush,
     Prepare,
     Commit(Vec<u8>, bool),
@@ -191,6 +198,10 @@ impl<T: Send + 'static> WriterThread<T> {
         self.order(Order::Roll)
     }
 
+    pub(crate) fn mark(&mut self, step: Step, reading: u64) -> Result {
+        self.order(Order::Mark(step, reading))
+    }
+
     /// Requests the end of the output. [`WriterThread::is_done`] returns `true` once it is complete.
     pub(crate) fn end(&mut self) -> Result {
         self.order(Order::End)
@@ -294,6 +305,7 @@ fn run<T>(
                 // No wake for this order: the subtask never waits for a single buffer.
                 continue;
             }
+            Order::Mark(step, reading) => writer.mark(step, reading)?,
             Order::Roll => {
                 writer.roll()?;
                 continue;

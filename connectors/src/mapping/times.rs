@@ -19,6 +19,8 @@ pub(crate) const MILLI: i64 = 1000 * MICRO;
 pub(crate) const SECOND: i64 = 1000 * MILLI;
 pub(crate) const DAY: i64 = 86_400 * SECOND;
 
+pub(crate) const ROUNDED_KEY: &str = "a Timestamp would round this key to milliseconds, so two rows could become one; use jiff::Timestamp";
+
 const EPOCH: DateTime = civil::datetime(1970, 1, 1, 0, 0, 0, 0);
 
 /// The milliseconds from 1970 to the year 10000.
@@ -245,6 +247,14 @@ impl Time {
 
     pub fn millis(self) -> Result<i64> {
         self.in_unit(MILLI)
+    }
+
+    /// Returns the milliseconds of a key, which must lose nothing.
+    pub fn millis_of_key(self) -> Result<i64> {
+        if self.nanos % i128::from(MILLI) != 0 {
+            return Err(Misfit::value(ROUNDED_KEY));
+        }
+        self.millis()
     }
 
     pub fn seconds_and_nanos(self) -> Result<(i64, i32)> {

@@ -59,6 +59,12 @@ pub(crate) fn kind_at<T: DeserializeOwned>(path: &[&'static str]) -> FieldKind {
     probe::<T>(path).kind
 }
 
+/// Returns the name in Rust of the type of a plain value in the record.
+#[cfg(feature = "postgres")]
+pub(crate) fn type_name_at<T: DeserializeOwned>(path: &[&'static str]) -> &'static str {
+    probe::<T>(path).type_name
+}
+
 /// Returns `true` if a part of the record is a point in time, or a date or timestamp of SQL.
 pub(crate) fn is_instant_at<T: DeserializeOwned>(path: &[&'static str]) -> bool {
     probe::<T>(path).is_instant
@@ -89,6 +95,7 @@ struct Answer {
     field: Option<u64>,
     kind: FieldKind,
     is_instant: bool,
+    type_name: &'static str,
 }
 
 /// Finds the type at the end of a path.
@@ -126,6 +133,7 @@ macro_rules! answer {
     ($kind:ident: $($method:ident($($type:ty),*))*) => {$(
         fn $method<V: Visitor<'de>>(self, $(_: $type,)* _: V) -> Result<V::Value, Error> {
             self.answer.is_instant |= is_instant::<V::Value>();
+            self.answer.type_name = std::any::type_name::<V::Value>();
             self.answer.kind = if is_timestamp::<V::Value>() { FieldKind::Timestamp } else { FieldKind::$kind };
             stop()
         }

@@ -1,6 +1,8 @@
 //! Applies changes to a table: upserts and deletions, in the transaction of their epoch.
 
+use super::recovery::Begun;
 use super::row::{self, Columns};
+use super::transactions::Input;
 use super::value::Value;
 use super::{PostgresSink, PostgresWriter};
 use crate::kit::advice::COMPLETE_KEY;
@@ -10,7 +12,8 @@ use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::change::Change;
-use tidegate_engine::checkpoint::StateParameters;
+use tidegate_engine::checkpoint::{StateParameters, codec};
+use tidegate_engine::copies::Mirror;
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::sink::{LockContext, OutputLock, RecoveryContext, Sink};
 
@@ -31,7 +34,16 @@ impl<T> PostgresSink<T> {
     /// let totals = PostgresSink::<Total>::table("totals").url("postgres://tidegate@db/shop").upsert_on(["customer"]).changes();
     /// ```
     pub fn changes(self) -> PostgresChangeSink<T> {
-        PostgresChangeSink(self)
+        PostgresChangeSink(PostgresSink { input: Input::Changes { is_owned: false }, ..self })
+    }
+}
+
+impl<T> PostgresChangeSink<T> {
+    /// Promises that the table has only rows of this sink. Behind a [`PostgresSource`](super::PostgresSource), it then deletes all
+    /// rows that the source lacks: after a `TRUNCATE`, when a table is read again, and when the job starts from scratch.
+    pub fn owns_table(mut self) -> Self {
+        self.0.input = Input::Changes { is_owned: true };
+        self
     }
 }
 
@@ -66,6 +78,10 @@ where
 
     fn state_parameters(&self) -> StateParameters {
         self.0.state_parameters()
+    }
+
+    fn mirror(&self, begun: &[u8]) -> Option<Mirror> {
+        Some(codec::decode::<Begun>(begun).unwrap_or_default().mirror)
     }
 
     fn open(&self, context: &mut OpenContext<'_>) -> Result<Self::Writer> {

@@ -3,6 +3,7 @@
 //! Nothing outlives a transaction in the server, so a pooler may give each transaction another server connection.
 
 use super::failure::{Failure, address, explain};
+use super::rules::Rules;
 use super::server::Server;
 use super::statements::{insert, quote_all, quote_table};
 use super::table::{Column, describe};
@@ -205,7 +206,12 @@ impl Connection {
 }
 
 /// Checks before the job starts that the database takes its rows.
-pub(super) fn check(server: &Server, target: &Target, timeout: Duration) -> Result {
+pub(super) fn check(
+    server: &Server,
+    target: &Target,
+    rules: Option<Rules>,
+    timeout: Duration,
+) -> Result {
     // Lives until the end, because dropping it stops the work.
     let (_open, closed) = bounded(0);
     let mut connection = Connection::new(server.clone(), timeout, closed);
@@ -222,7 +228,7 @@ pub(super) fn check(server: &Server, target: &Target, timeout: Duration) -> Resu
     })?;
 
     let tried = target.clone();
-    let inserted = connection.run_once(move |session| insert_nothing(session, &tried));
+    let inserted = connection.run_once(move |session| insert_nothing(session, &tried, rules));
     inserted.map_err(|failure| match failure {
         Failure::Database(error) if error.code() == Some(&SqlState::INVALID_COLUMN_REFERENCE) => {
             let quoted = quote_table(table);
@@ -237,14 +243,18 @@ pub(super) fn check(server: &Server, target: &Target, timeout: Duration) -> Resu
 }
 
 /// Inserts no row. The database still checks types, privileges and the index.
-fn insert_nothing(session: &mut Session, target: &Target) -> Result<(), Failure> {
+fn insert_nothing(
+    session: &mut Session,
+    target: &Target,
+    rules: Option<Rules>,
+) -> Result<(), Failure> {
     let columns = session.columns(target)?;
     let no_values = Vec::<Option<String>>::new();
     let parameters: Vec<(&(dyn ToSql + Sync), Type)> =
         columns.iter().map(|_| (&no_values as _, Type::TEXT_ARRAY)).collect();
 
     session.begin("")?;
-    session.client()?.execute_typed(&insert(target, &columns), &parameters)?;
+    session.client()?.execute_typed(&insert(target, &columns, rules), &parameters)?;
     Ok(session.client()?.batch_execute("ROLLBACK")?)
 }
 

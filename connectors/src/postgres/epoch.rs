@@ -3,15 +3,19 @@
 use super::connection::Session;
 use super::failure::Failure;
 use super::recovery::Attempt;
-use super::statements::{DELETE_MARKERS, MARK, delete_and_upsert, insert};
+use super::rules::{AS_REPLICA, Rules};
+use super::statements::{DELETE_MARKERS, MARK, delete_and_upsert, insert, note_keys};
+use super::sweep::SeenKeys;
 use super::table::Column;
 use super::transactions::Target;
 use super::value::Value;
 use postgres::types::{ToSql, Type};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
+use std::collections::HashSet;
 use std::ops::Range;
 use std::sync::Arc;
+use tidegate_engine::checkpoint::marks::Step;
 use tidegate_engine::error::Error;
 
 /// The most rows of a statement.
@@ -33,6 +37,11 @@ pub(super) struct Epoch {
     /// The values of all rows, one after the other. Shared with the trials of later epochs.
     pub(super) rows: Arc<Vec<Value>>,
     pub(super) bytes: usize,
+    /// The last step of the reading that the rows belong to, with its id.
+    pub(super) reading: Option<(Step, u64)>,
+    /// `None` unless the rows are changes. They are those of the attempt that commits, so a corrected program gets further.
+    #[serde(skip)]
+    pub(super) rules: Option<Rules>,
 }
 
 impl Epoch {
@@ -67,6 +76,11 @@ impl Epoch {
     /// Commits all rows in one transaction, unless they were committed before. With `cleans`, it also
     /// deletes the markers of earlier attempts.
     pub(super) fn commit(&self, session: &mut Session, cleans: bool) -> Result<(), Failure> {
+        let reading = self.reading.map(|(step, id)| (step, SeenKeys::new(id, &self.target)));
+        if let Some((step, seen)) = &reading {
+            if *step == Step::Close { seen.drop(session)? } else { seen.create(session)? }
+        }
+
         session.begin("")?;
         // An earlier try, or another process, has committed these rows.
         if !self.mark(session)? {
@@ -74,6 +88,9 @@ impl Epoch {
         }
 
         self.insert(session, 0..self.count())?;
+        if let Some((step, seen)) = reading.filter(|(step, _)| *step != Step::Close) {
+            self.take_step(session, step, &seen)?;
+        }
         if cleans {
             let Attempt { id, sink } = &self.attempt;
             let parameters: [(&(dyn ToSql + Sync), Type); 2] =
@@ -83,43 +100,100 @@ impl Epoch {
         Ok(session.client()?.batch_execute("COMMIT")?)
     }
 
+    /// Notes the keys of the rows, and takes the step of the reading.
+    fn take_step(
+        &self,
+        session: &mut Session,
+        step: Step,
+        seen: &SeenKeys<'_>,
+    ) -> Result<(), Failure> {
+        let columns = session.columns(&self.target)?;
+        let sql = [note_keys(&self.target, &columns, &seen.name)];
+        let mut batches = self.batches(0..self.count(), false);
+        SeenKeys::add(session, |session| {
+            batches.try_for_each(|rows| self.execute(session, &sql, &columns, rows))
+        })?;
+
+        if step == Step::Sweep { seen.sweep(session) } else { Ok(()) }
+    }
+
     /// Inserts some of the rows within the open transaction, many with each statement.
     pub(super) fn insert(&self, session: &mut Session, rows: Range<usize>) -> Result<(), Failure> {
         let columns = session.columns(&self.target)?;
-        let sql = insert(&self.target, &columns);
+        let Rules { keeps_order, is_replica } = self.rules.unwrap_or_default();
+        if is_replica {
+            session.client()?.batch_execute(AS_REPLICA)?;
+        }
 
+        let plain = [insert(&self.target, &columns, self.rules)];
+        let mixed = delete_and_upsert(&self.target, &columns);
+        for rows in self.batches(rows, keeps_order) {
+            let statements = if rows.iter().any(Value::is_deleted) { &mixed[..] } else { &plain };
+            self.execute(session, statements, &columns, rows)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the values for each statement. In order, one has either deletions or upserts, and each key once.
+    fn batches(&self, rows: Range<usize>, keeps_order: bool) -> impl Iterator<Item = &[Value]> {
         // `chunks_exact` panics at 0.
-        let width = columns.len().max(1);
-        let values = &self.rows[rows.start * width..rows.end * width];
-        let mut rows = values.chunks_exact(width).peekable();
-        while rows.peek().is_some() {
-            let mut texts: Vec<Vec<Option<Cow<'_, str>>>> = vec![Vec::new(); columns.len()];
-            let mut deleted = Vec::new();
-            let mut bytes = 0;
-            while deleted.len() < STATEMENT_ROWS && bytes < STATEMENT_BYTES {
-                let Some(row) = rows.next() else { break };
-                for ((value, column), texts) in row.iter().zip(&columns).zip(&mut texts) {
-                    let text = value.to_text(column.kind);
-                    if text.is_none() && column.required && !value.is_deleted() {
-                        return Err(self.null(column));
-                    }
-                    bytes += value.size();
-                    texts.push(text);
-                }
-                deleted.push(row[0].is_deleted());
-            }
+        let width = self.target.columns.len().max(1);
+        let mut rest = &self.rows[rows.start * width..rows.end * width];
 
-            // With its types, the statement needs no name in the server, and no separate round trip.
-            let mut parameters: Vec<(&(dyn ToSql + Sync), Type)> =
-                texts.iter().map(|texts| (texts as _, Type::TEXT_ARRAY)).collect();
-            if deleted.contains(&true) {
-                parameters.push((&deleted, Type::BOOL_ARRAY));
-                for sql in delete_and_upsert(&self.target, &columns) {
-                    session.client()?.execute_typed(&sql, &parameters)?;
+        std::iter::from_fn(move || {
+            let deletes = rest.first()?.is_deleted();
+            let mut keys = HashSet::new();
+            let mut bytes = 0;
+            let fitting = rest.chunks_exact(width).take(STATEMENT_ROWS).take_while(|row| {
+                let has_room = bytes < STATEMENT_BYTES;
+                bytes += row.iter().map(Value::size).sum::<usize>();
+                has_room
+                    && (!keeps_order
+                        || row[0].is_deleted() == deletes && keys.insert(self.key_of(row)))
+            });
+
+            let end = fitting.count() * width;
+            rest.split_off(..end)
+        })
+    }
+
+    fn key_of<'a>(&self, row: &'a [Value]) -> Vec<&'a Value> {
+        let Target { columns, key, .. } = &self.target;
+        columns
+            .iter()
+            .zip(row)
+            .filter(|(name, _)| key.contains(name))
+            .map(|(_, value)| value)
+            .collect()
+    }
+
+    /// Runs statements with an array for each column, and one more that is `true` for the deletions.
+    fn execute(
+        &self,
+        session: &mut Session,
+        statements: &[String],
+        columns: &[Column],
+        rows: &[Value],
+    ) -> Result<(), Failure> {
+        let mut texts: Vec<Vec<Option<Cow<'_, str>>>> = vec![Vec::new(); columns.len()];
+        let mut deleted = Vec::new();
+        for row in rows.chunks_exact(columns.len()) {
+            for ((value, column), texts) in row.iter().zip(columns).zip(&mut texts) {
+                let text = value.to_text(column.kind);
+                if text.is_none() && column.required && !value.is_deleted() {
+                    return Err(self.null(column));
                 }
-            } else {
-                session.client()?.execute_typed(&sql, &parameters)?;
+                texts.push(text);
             }
+            deleted.push(row[0].is_deleted());
+        }
+
+        // With its types, the statement needs no name in the server, and no separate round trip.
+        let mut parameters: Vec<(&(dyn ToSql + Sync), Type)> =
+            texts.iter().map(|texts| (texts as _, Type::TEXT_ARRAY)).collect();
+        parameters.push((&deleted, Type::BOOL_ARRAY));
+        for sql in statements {
+            session.client()?.execute_typed(sql, &parameters)?;
         }
         Ok(())
     }

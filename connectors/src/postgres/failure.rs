@@ -1,6 +1,6 @@
 //! Reasons why the database did not do its work, and the errors that users read about them.
 
-use crate::kit::advice::{DATABASE_LOGIN, OUTAGE_TIMEOUT, UPSERT_ON};
+use crate::kit::advice::{DATABASE_LOGIN, OUTAGE_TIMEOUT, OWNS_TABLE, UPSERT_ON};
 use crate::kit::client::{CallFailure, Fault};
 use crate::kit::deadline::NoAnswer;
 use postgres::Config;
@@ -34,6 +34,8 @@ pub(super) struct Rejection {
     pub(super) row: Option<RejectedRow>,
     /// `true` if a complete checkpoint holds the row, so that only a change of the table helps.
     pub(super) is_held: bool,
+    /// `true` if the row is a change of another table.
+    pub(super) is_change: bool,
 }
 
 /// A row that its table rejects.
@@ -120,6 +122,13 @@ impl CallFailure for Failure {
 impl Rejection {
     fn advice(&self) -> String {
         match (self.error.code(), self.is_held) {
+            (Some(&SqlState::UNIQUE_VIOLATION), _) if self.is_change => {
+                "drop that constraint, and restart the job: only a single subtask keeps the order of the source, and no snapshot does".to_owned()
+            }
+            (Some(&SqlState::FOREIGN_KEY_VIOLATION), _) if self.is_change => format!(
+                "insert the missing row or drop the foreign key; if the job copies both tables, set {OWNS_TABLE} on their sinks, and let the \
+                 user set session_replication_role"
+            ),
             (Some(&SqlState::UNIQUE_VIOLATION), false) => {
                 format!("filter such records, replace the rows with {UPSERT_ON}, or remove those in the table")
             }

@@ -2,15 +2,20 @@
 
 use crate::mapping::decimal::Decimal;
 use crate::mapping::json;
-use crate::mapping::times::{Form, Time};
+use crate::mapping::times::{Form, ROUNDED_KEY, Time};
 use crate::mapping::tree::Tree;
+use crate::mapping::type_fields::{FieldKind, ITEM, kind_at, type_name_at};
 use crate::postgres::failure::Failure;
 use postgres::types::Type;
+use serde::de::DeserializeOwned;
 use std::collections::HashMap;
 
 /// Gives values the same text, whatever the defaults of the server and the user are.
 pub(super) const TEXT_SETTINGS: &str = "SET DateStyle = ISO; SET TimeZone = UTC; SET IntervalStyle = iso_8601; \
     SET extra_float_digits = 3; SET bytea_output = hex";
+
+/// A database without an encoding takes any bytes, and would fail to send some as UTF-8, even in columns that nobody reads.
+pub(super) const RAW_BYTES: &str = "SELECT set_config('client_encoding', 'SQL_ASCII', false) WHERE getdatabaseencoding() = 'SQL_ASCII'";
 
 const DERIVED_TYPES: &str = "
     SELECT oid, typtype <> 'd', CASE typtype WHEN 'd' THEN typbasetype ELSE typelem END
@@ -29,9 +34,36 @@ pub(super) enum Kind {
     Float,
     Decimal,
     Time(Form),
+    /// A time in the key, whose field has only milliseconds.
+    WholeMillis(Form),
+    /// A time of day with an offset, whose field has none.
+    TimeInUtc,
+    /// An interval whose field has one sign for all its parts.
+    Span,
     Bytes,
     Json,
     Array(Box<Kind>),
+}
+
+/// The type of the field for a column.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Field {
+    kind: FieldKind,
+    /// Those of its items, if it is a list, and otherwise its own.
+    item_kind: FieldKind,
+    type_name: &'static str,
+}
+
+impl Field {
+    pub fn of<T: DeserializeOwned>(name: &'static str) -> Self {
+        let kind = kind_at::<T>(&[name]);
+        let path: &[_] = if matches!(kind, FieldKind::List) { &[name, ITEM] } else { &[name] };
+        Field { kind, item_kind: kind_at::<T>(path), type_name: type_name_at::<T>(path) }
+    }
+
+    fn is_from(self, modules: [&str; 2]) -> bool {
+        modules.iter().any(|module| self.type_name.starts_with(module))
+    }
 }
 
 /// The domains and arrays of a database. Each has `true` if it is an array, and the type that it consists of.
@@ -58,6 +90,8 @@ impl Kinds {
             Type::DATE => Kind::Time(Form::Date),
             Type::TIMESTAMP => Kind::Time(Form::LocalOrUtc),
             Type::TIMESTAMPTZ => Kind::Time(Form::Instant),
+            Type::TIMETZ => Kind::TimeInUtc,
+            Type::INTERVAL => Kind::Span,
             Type::BYTEA => Kind::Bytes,
             Type::JSON | Type::JSONB => Kind::Json,
             _ => Kind::Text,
@@ -66,6 +100,27 @@ impl Kinds {
 }
 
 impl Kind {
+    /// Returns the kind that a field needs. Text stays as the server writes it.
+    pub fn read_as(self, field: Field) -> Kind {
+        match self {
+            Kind::Json | Kind::Array(_) if matches!(field.kind, FieldKind::Text) => Kind::Text,
+            Kind::Array(item) => {
+                Kind::Array(item.read_as(Field { kind: field.item_kind, ..field }).into())
+            }
+            Kind::TimeInUtc if !field.is_from(["jiff::civil::", "chrono::naive::"]) => Kind::Text,
+            Kind::Span if !field.is_from(["jiff::span::", "jiff::signed_duration::"]) => Kind::Text,
+            kind => kind,
+        }
+    }
+
+    /// Returns the kind for a column of the key. Sinks find a row by its fields, so those must not round it either.
+    pub fn in_key(self, field: Field) -> Kind {
+        match (self, field.kind) {
+            (Kind::Time(form), FieldKind::Timestamp) => Kind::WholeMillis(form),
+            (kind, _) => kind,
+        }
+    }
+
     /// Returns a value. One without a counterpart, such as the date `infinity`, stays text.
     pub fn parse<'a>(&self, text: &'a str) -> Tree<'a> {
         let parsed = match self {
@@ -75,6 +130,14 @@ impl Kind {
             Kind::Float => text.parse().ok().map(Tree::Double),
             Kind::Decimal => Decimal::parse(text).ok().map(Tree::Decimal),
             Kind::Time(form) => Time::parse(*form, text).ok().map(Tree::Time),
+            Kind::WholeMillis(form) => {
+                Time::parse(*form, text).ok().map(|time| match time.millis_of_key() {
+                    Ok(_) => Tree::Time(time),
+                    Err(_) => Tree::Invalid(ROUNDED_KEY.to_owned()),
+                })
+            }
+            Kind::TimeInUtc => time_in_utc(text).map(Tree::Time),
+            Kind::Span => with_leading_sign(text).map(|text| Tree::Text(text.into())),
             Kind::Bytes => parse_hex(text).map(|bytes| Tree::Bytes(bytes.into())),
             Kind::Json => Some(
                 json::parse(text.as_bytes())
@@ -95,7 +158,7 @@ impl Kind {
     pub fn example(&self) -> Tree<'static> {
         match self {
             Kind::Json => Tree::Null,
-            Kind::Time(_) => self.parse("2000-01-01 00:00:00+00"),
+            Kind::Time(_) | Kind::WholeMillis(_) => self.parse("2000-01-01 00:00:00+00"),
             Kind::Bytes => self.parse(r"\x"),
             Kind::Array(_) => self.parse("{}"),
             _ => self.parse("0"),
@@ -141,6 +204,17 @@ fn take_quoted(rest: &mut &str) -> Option<String> {
 
     *rest = characters.as_str();
     Some(item)
+}
+
+fn time_in_utc(text: &str) -> Option<Time> {
+    let instant = Time::parse(Form::Instant, &format!("2000-01-01 {text}")).ok()?;
+    Some(Time::of_day(instant.civil().ok()?.time()))
+}
+
+/// Turns `P-1DT-2H` into `-P1DT2H`. Returns `None` unless all parts are negative.
+fn with_leading_sign(interval: &str) -> Option<String> {
+    let mut numbers = interval.split(char::is_alphabetic).filter(|number| !number.is_empty());
+    numbers.all(|number| number.starts_with('-')).then(|| format!("-{}", interval.replace('-', "")))
 }
 
 fn parse_hex(text: &str) -> Option<Vec<u8>> {

@@ -1,9 +1,11 @@
 //! The beginning of an attempt: its identity, and the commits of the restored checkpoint.
 
 use super::epoch::Epoch;
+use super::rules::Rules;
 use super::transactions::Rows;
 use serde::{Deserialize, Serialize};
 use tidegate_engine::checkpoint::codec;
+use tidegate_engine::copies::Mirror;
 use tidegate_engine::error::Result;
 use tidegate_engine::hash::random;
 use tidegate_engine::sink::{JobRun, RecoveryContext};
@@ -38,11 +40,18 @@ pub(super) struct Begun {
     pub(super) attempt: Attempt,
     /// The tables that other sinks and subtasks of the job write.
     pub(super) others: Vec<String>,
+    /// Only for a sink of changes.
+    pub(super) rules: Option<Rules>,
+    pub(super) mirror: Mirror,
 }
 
 /// Decodes the epochs of a checkpoint.
 pub(super) fn decode(committables: &[Vec<u8>]) -> Result<Vec<Epoch>> {
-    committables.iter().map(|bytes| codec::decode(bytes)).collect()
+    // Earlier versions end before the last field, and a zero is `None` for it.
+    let decode = |bytes: &Vec<u8>| {
+        codec::decode(bytes).or_else(|_| codec::decode(&[&bytes[..], &[0]].concat()))
+    };
+    committables.iter().map(decode).collect()
 }
 
 /// Commits the restored epochs of several sinks. An epoch waits for that of another sink to which its rows refer.

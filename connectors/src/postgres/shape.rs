@@ -1,17 +1,19 @@
 //! Turns rows of the log, of snapshots and of lookups into records. Fields are found by name.
 
-use super::kinds::{Kind, Kinds};
+use super::kinds::{Field, Kind, Kinds};
+use crate::kit::advice::READ_AGAIN;
 use crate::kit::late_type::LateType;
 use crate::mapping::key::Key;
 use crate::mapping::misfit::{Cause, Misfit};
 use crate::mapping::names::FieldNames;
 use crate::mapping::tree::Tree;
-use crate::mapping::type_fields::{FieldKind, kind_at};
 use pg_walstream::ColumnData;
 use postgres::SimpleQueryRow;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use tidegate_engine::change::Change;
+
+const OMITTED: &str = "the log lacks this long value, because it has not changed; set the table's REPLICA IDENTITY to FULL";
 
 /// Makes a record of the columns of a key, and those of its new row.
 pub(super) type Decode<R> =
@@ -21,7 +23,7 @@ pub(super) fn decoder<K: DeserializeOwned, T: DeserializeOwned, R>(
     wrap: impl Fn(Change<K, T>) -> R + Send + Sync + 'static,
 ) -> Decode<R> {
     Arc::new(move |key, row| {
-        let Key(key) = key.read(true)?;
+        let Key(key) = key.read_key()?;
         let after = row.map(|row| row.read(true)).transpose()?;
         Ok(wrap(Change { key, before: None, after }))
     })
@@ -31,7 +33,7 @@ pub(super) fn decoder<K: DeserializeOwned, T: DeserializeOwned, R>(
 #[derive(Clone)]
 pub(super) struct RowType {
     /// Returns the field for each of these columns; `None` if the type omits it.
-    fields: fn(&[&str]) -> Vec<Option<FieldKind>>,
+    fields: fn(&[&str]) -> Vec<Option<Field>>,
     /// Fails if no row of this shape would fit. The error follows the name of the table.
     check: fn(&Shape) -> Result<(), String>,
     late_type: LateType,
@@ -47,7 +49,7 @@ impl RowType {
         RowType { fields: fields::<T>, check: check_row::<T>, late_type: LateType::current() }
     }
 
-    pub fn fields(&self, columns: &[&str]) -> Vec<Option<FieldKind>> {
+    pub fn fields(&self, columns: &[&str]) -> Vec<Option<Field>> {
         self.late_type.during(|| (self.fields)(columns))
     }
 
@@ -56,9 +58,9 @@ impl RowType {
     }
 }
 
-fn fields<T: DeserializeOwned>(columns: &[&str]) -> Vec<Option<FieldKind>> {
+fn fields<T: DeserializeOwned>(columns: &[&str]) -> Vec<Option<Field>> {
     let Some(names) = FieldNames::of::<T>() else {
-        return vec![Some(FieldKind::Any); columns.len()];
+        return vec![Some(Field::default()); columns.len()];
     };
 
     let exact = |column| names.0.iter().flatten().find(|name| *name == column).copied();
@@ -66,7 +68,7 @@ fn fields<T: DeserializeOwned>(columns: &[&str]) -> Vec<Option<FieldKind>> {
     for (position, name) in names.match_names(columns).renamed {
         found[position] = Some(name);
     }
-    found.into_iter().map(|name| Some(kind_at::<T>(&[name?]))).collect()
+    found.into_iter().map(|name| Some(Field::of::<T>(name?))).collect()
 }
 
 fn check_row<T: DeserializeOwned>(shape: &Shape) -> Result<(), String> {
@@ -119,10 +121,10 @@ impl<'a> Row<'a> {
     /// Returns the text of a column; `None` for null.
     fn text(self, position: usize) -> Result<Option<&'a str>, &'static str> {
         const SHORT: &str = "the row has too few columns";
-        const OMITTED: &str = "the log lacks this long value, because it has not changed; set the table's REPLICA IDENTITY to FULL";
+        const NOT_UTF8: &str = "it is not UTF-8";
 
         let value = match self {
-            Row::Queried(row) => return row.try_get(position).map_err(|_| SHORT),
+            Row::Queried(row) => return row.try_get(position).map_err(|_| NOT_UTF8),
             Row::Logged { version, previous } => match version.get(position).ok_or(SHORT)? {
                 value if value.is_null() => return Ok(None),
                 value if value.is_unchanged() => {
@@ -131,12 +133,13 @@ impl<'a> Row<'a> {
                 value => value,
             },
         };
-        str::from_utf8(value.as_bytes()).map(Some).map_err(|_| "it is not UTF-8")
+        str::from_utf8(value.as_bytes()).map(Some).map_err(|_| NOT_UTF8)
     }
 
     fn value(self, position: usize, kind: &Kind) -> Tree<'a> {
         match self.text(position) {
             Ok(text) => text.map_or(Tree::Null, |text| kind.parse(text)),
+            Err(OMITTED) => Tree::Invalid(format!("{OMITTED}, and set {READ_AGAIN}")),
             Err(reason) => Tree::Invalid(reason.to_owned()),
         }
     }
@@ -160,11 +163,11 @@ impl Shape {
     ) -> Result<Self, String> {
         let (names, types): (Vec<_>, Vec<_>) = columns.unzip();
         let fields = row_type.fields(&names);
-        let kinds =
-            types.iter().zip(&fields).map(|(type_oid, field)| match (kinds.of(*type_oid), field) {
-                (Kind::Json | Kind::Array(_), Some(FieldKind::Text)) => Kind::Text,
-                (kind, _) => kind,
-            });
+        let kinds = names.iter().zip(types).zip(&fields).map(|((name, type_oid), field)| {
+            let field = field.unwrap_or_default();
+            let kind = kinds.of(type_oid).read_as(field);
+            if key.iter().any(|column| column == name) { kind.in_key(field) } else { kind }
+        });
 
         let position_of = |wanted| {
             names
@@ -206,6 +209,15 @@ impl Shape {
 
     pub fn fields_of<'a>(&'a self, row: Row<'a>) -> Tree<'a> {
         self.tree(&self.read, |position, kind| row.value(position, kind))
+    }
+
+    /// Returns `true` if the log has left out a long value that the type reads.
+    pub fn lacks_value(&self, row: Row<'_>) -> bool {
+        self.read.iter().any(|position| row.text(*position) == Err(OMITTED))
+    }
+
+    pub fn has_readable_key(&self, row: Row<'_>) -> bool {
+        self.key.iter().all(|position| row.text(*position).is_ok())
     }
 
     pub fn key_texts<'a>(&self, row: Row<'a>) -> impl Iterator<Item = &'a str> {

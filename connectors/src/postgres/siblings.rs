@@ -2,7 +2,7 @@
 //! commits.
 
 use super::server::Server;
-use super::transactions::Target;
+use super::transactions::{Input, Target};
 use tidegate_engine::sync::Mutex;
 
 /// The sinks of all jobs that this process leads.
@@ -15,6 +15,7 @@ pub(super) struct Sibling {
     pub(super) uid: String,
     pub(super) server: Server,
     pub(super) target: Target,
+    pub(super) input: Input,
 }
 
 /// Lists a sink until it is dropped.

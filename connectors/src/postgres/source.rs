@@ -1,22 +1,32 @@
 //! Follows tables of PostgreSQL: their present rows, and each change in the log.
 //!
 //! Subtask 0 decodes and emits. Three threads do all that waits: `feed` receives the log, `chunks` reads the present rows, and
-//! `watch` looks after the slot.
+//! `watch` looks after the slot and the definitions of the tables.
 
 mod catalog;
 mod chunks;
+mod damage;
 mod database;
+mod definition;
 mod feed;
 mod follower;
 mod key_order;
 mod link;
+mod login;
+mod look;
 mod position;
 mod publication;
 mod reader;
+mod readings;
+mod receivers;
+mod relation;
+mod repair;
 mod replica_identity;
 mod server;
 mod slot;
 mod snapshot;
+mod start;
+mod table;
 mod watch;
 
 pub use reader::PostgresReader;
@@ -75,12 +85,26 @@ struct Settings {
     tables: Vec<(String, RowType)>,
     timeout: Duration,
     may_restart_snapshot: bool,
+    keeps_partitions: bool,
+    /// The numbers of the user's requests to read a table again, or all.
+    requests: Vec<(Option<String>, u64)>,
     is_in_all_regions: bool,
 }
 
 impl Settings {
     fn publication(&self) -> &str {
         self.publication.as_ref().unwrap_or(&self.slot)
+    }
+
+    fn number_of(&self, table: &str) -> Option<usize> {
+        self.tables.iter().position(|(name, _)| name == table)
+    }
+
+    /// Returns the number of the latest request to read a table again; 0 if there is none.
+    fn request_for(&self, table: &str) -> u64 {
+        let requests =
+            self.requests.iter().filter(|(name, _)| name.as_ref().is_none_or(|name| name == table));
+        requests.map(|(_, number)| *number).max().unwrap_or(0)
     }
 
     /// Completes the sentence "could not ..".
@@ -96,6 +120,13 @@ impl Settings {
     fn check(&self) -> Result {
         if self.tables.is_empty() {
             return Err(Error::user("the source has no tables; add one with .table(..)"));
+        }
+
+        let mut requested = self.requests.iter().filter_map(|(name, _)| name.as_ref());
+        if let Some(name) = requested.find(|name| self.number_of(name).is_none()) {
+            return Err(self.refuse(format_args!(
+                "'{name}' is not among its tables; correct .read_again(..)"
+            )));
         }
 
         // Statements contain this name without quotes.
@@ -162,6 +193,25 @@ impl<R: 'static> PostgresTables<R> {
         self
     }
 
+    /// Reads a table again, and deletes the rows that it lacks from the job's copies. That happens once, when the job resumes with
+    /// a higher `request` than before, so the call can stay in the program.
+    pub fn read_again(mut self, table: impl Into<String>, request: u64) -> Self {
+        self.settings.requests.push((Some(table.into()), request));
+        self
+    }
+
+    /// Does the same as [`Self::read_again`] for all tables. That also gets the job past a lost slot.
+    pub fn read_all_again(mut self, request: u64) -> Self {
+        self.settings.requests.push((None, request));
+        self
+    }
+
+    /// Keeps the rows of partitions that are dropped, detached or truncated, as an archive does.
+    pub fn keep_dropped_partitions(mut self) -> Self {
+        self.settings.keeps_partitions = true;
+        self
+    }
+
     /// Lets the job move to regions that reach the same database. The slot then keeps the log 2 minutes longer, for their older
     /// copies of checkpoints.
     pub fn in_all_regions(mut self) -> Self {
@@ -169,7 +219,8 @@ impl<R: 'static> PostgresTables<R> {
         self
     }
 
-    /// Sets the policy for rows that don't fit their type, and for `TRUNCATE`. By default, the first one fails the job.
+    /// Sets the policy for rows that don't fit their type, and for a `TRUNCATE` that the job doesn't follow. By default, the
+    /// first one fails the job. With `OnError::Skip`, it follows none.
     pub fn on_error(mut self, policy: impl Into<OnError>) -> Self {
         self.on_error = policy.into();
         self
@@ -199,13 +250,11 @@ impl<R: 'static> Source for PostgresTables<R> {
     }
 
     fn check_splits(&self, splits: &[Vec<u8>], may_drop: bool) -> Result {
-        let is_followed =
-            |name: &String| self.settings.tables.iter().any(|(table, _)| table == name);
         for split in splits {
             if let Some(removed) = Position::decode(split)?
                 .tables
                 .iter()
-                .find(|table| !may_drop && !is_followed(&table.name))
+                .find(|table| !may_drop && self.settings.number_of(&table.name).is_none())
             {
                 return Err(Error::user(format_args!(
                     "the source no longer follows the table '{}'; add it again, or leave it behind with --allow-non-restored-state",
@@ -214,6 +263,10 @@ impl<R: 'static> Source for PostgresTables<R> {
             }
         }
         Ok(())
+    }
+
+    fn follows_tables(&self) -> bool {
+        true
     }
 
     fn allows_trial(&self) -> bool {

@@ -1,6 +1,7 @@
 //! The SQL of the sink. Names are quoted, and values are parameters: one array of texts for each column, so that a
 //! statement takes any number of rows.
 
+use super::rules::Rules;
 use super::table::Column;
 use super::transactions::Target;
 
@@ -21,10 +22,16 @@ pub(super) const MARK: &str = "INSERT INTO tidegate_commits AS marker (attempt, 
 pub(super) const DELETE_MARKERS: &str = "DELETE FROM tidegate_commits \
     WHERE sink = $1 AND attempt <> $2 AND committed_at < now() - interval '1 day'";
 
-/// Tells if a foreign key of a table refers to one of several tables.
+/// Tells if a foreign key connects a table with one of several others.
 pub(super) const REFERS: &str = "SELECT EXISTS (SELECT 1 FROM pg_catalog.pg_constraint \
-    WHERE contype = 'f' AND conrelid = to_regclass($1)::oid \
-    AND confrelid IN (SELECT to_regclass(name)::oid FROM unnest($2) AS others(name)))";
+    WHERE contype = 'f' AND CASE to_regclass($1)::oid WHEN conrelid THEN confrelid WHEN confrelid THEN conrelid END \
+    IN (SELECT to_regclass(name)::oid FROM unnest($2) AS others(name)))";
+
+/// Changes bring the values of identity columns with them.
+const OVERRIDING: &str = " OVERRIDING SYSTEM VALUE";
+
+/// Tells if a sink with this name has committed before, in any job.
+pub(super) const HAS_MARKERS: &str = "SELECT EXISTS (SELECT FROM tidegate_commits WHERE split_part(sink, ' of ', 1) = split_part($1, ' of ', 1))";
 
 /// Quotes a name.
 pub(super) fn quote(name: &str) -> String {
@@ -54,20 +61,37 @@ fn join(texts: impl Iterator<Item = String>) -> String {
 }
 
 /// Inserts rows. With a key, the last row of each key replaces the one in the table.
-pub(super) fn insert(target: &Target, columns: &[Column]) -> String {
+pub(super) fn insert(target: &Target, columns: &[Column], rules: Option<Rules>) -> String {
     let into = insert_into(target);
     let values = join(columns.iter().enumerate().map(value));
     if target.key.is_empty() {
         return format!("{into} SELECT {values} FROM {}", rows(columns, ""));
     }
 
-    // One statement can't change a row twice. The order keeps subtasks from waiting for each other in a circle.
+    // One statement can't change a row twice. The order of keys keeps subtasks from waiting for each other in a circle.
     let keys = key_values(target, columns);
+    let order = if rules.is_some_and(|rules| rules.keeps_order) { "ORDER BY number " } else { "" };
     format!(
-        "{into} SELECT DISTINCT ON ({keys}) {values} FROM {} ORDER BY {keys}, number DESC {}",
+        "{into}{} SELECT {values} FROM (SELECT DISTINCT ON ({keys}) * FROM {} ORDER BY {keys}, number DESC) AS last {order}{}",
+        if rules.is_some() { OVERRIDING } else { "" },
         rows(columns, " WITH ORDINALITY"),
-        on_conflict(target)
+        on_conflict(target, columns)
     )
+}
+
+/// Adds the keys of rows to another table.
+pub(super) fn note_keys(target: &Target, columns: &[Column], table: &str) -> String {
+    format!(
+        "INSERT INTO {table} ({}) SELECT {} FROM {}",
+        key_names(target),
+        key_values(target, columns),
+        rows(columns, "")
+    )
+}
+
+/// Returns the names of the key in the order of the columns.
+fn key_names(target: &Target) -> String {
+    join(target.columns.iter().filter(|name| target.key.contains(name)).map(|name| quote(name)))
 }
 
 /// Applies the last change of each key. One more parameter is `true` for the rows that are deletions.
@@ -79,9 +103,7 @@ pub(super) fn delete_and_upsert(target: &Target, columns: &[Column]) -> [String;
         rows(columns, " WITH ORDINALITY")
     );
 
-    let names = join(
-        target.columns.iter().filter(|name| target.key.contains(name)).map(|name| quote(name)),
-    );
+    let names = key_names(target);
     let values = join(columns.iter().enumerate().map(value));
     [
         format!(
@@ -89,9 +111,9 @@ pub(super) fn delete_and_upsert(target: &Target, columns: &[Column]) -> [String;
             quote_table(&target.table)
         ),
         format!(
-            "{} SELECT {values} FROM {last} WHERE NOT deleted {}",
+            "{}{OVERRIDING} SELECT {values} FROM {last} WHERE NOT deleted {}",
             insert_into(target),
-            on_conflict(target)
+            on_conflict(target, columns)
         ),
     ]
 }
@@ -107,8 +129,10 @@ fn key_values(target: &Target, columns: &[Column]) -> String {
     join(key_columns.map(|(i, column)| format!("v{i}::{}", column.full_type)))
 }
 
-fn on_conflict(target: &Target) -> String {
-    let other_columns = target.columns.iter().filter(|name| !target.key.contains(name));
+fn on_conflict(target: &Target, columns: &[Column]) -> String {
+    // No statement can update a column that is always an identity.
+    let updatable = columns.iter().filter(|column| !column.is_identity).map(|column| &column.name);
+    let other_columns = updatable.filter(|name| !target.key.contains(name));
     let updated = join(other_columns.map(|name| format!("{0} = EXCLUDED.{0}", quote(name))));
     let action =
         if updated.is_empty() { "NOTHING".to_owned() } else { format!("UPDATE SET {updated}") };
@@ -160,7 +184,7 @@ mod tests {
     fn names_are_quoted_and_values_are_parameters() {
         let (target, columns) = target(&[("id", "bigint"), ("a\"; --", "text")], &[]);
         assert_eq!(
-            insert(&target, &columns),
+            insert(&target, &columns, None),
             "INSERT INTO \"shop\".\"to\"\"tals\" (\"id\", \"a\"\"; --\") \
              SELECT v0::bigint, v1::text FROM unnest($1::text[], $2::text[]) AS r(v0, v1)"
         );
@@ -170,13 +194,13 @@ mod tests {
     fn an_upsert_keeps_the_last_row_of_a_key() {
         let (all, columns) = target(&[("id", "bigint"), ("n", "text")], &["id"]);
         assert_eq!(
-            insert(&all, &columns),
+            insert(&all, &columns, None),
             "INSERT INTO \"shop\".\"to\"\"tals\" (\"id\", \"n\") \
-             SELECT DISTINCT ON (v0::bigint) v0::bigint, v1::text \
+             SELECT v0::bigint, v1::text FROM (SELECT DISTINCT ON (v0::bigint) * \
              FROM unnest($1::text[], $2::text[]) WITH ORDINALITY AS r(v0, v1, number) \
-             ORDER BY v0::bigint, number DESC ON CONFLICT (\"id\") DO UPDATE SET \"n\" = EXCLUDED.\"n\""
+             ORDER BY v0::bigint, number DESC) AS last ON CONFLICT (\"id\") DO UPDATE SET \"n\" = EXCLUDED.\"n\""
         );
         let (keys, columns) = target(&[("id", "bigint")], &["id"]);
-        assert!(insert(&keys, &columns).ends_with("ON CONFLICT (\"id\") DO NOTHING"));
+        assert!(insert(&keys, &columns, None).ends_with("ON CONFLICT (\"id\") DO NOTHING"));
     }
 }

@@ -19,6 +19,8 @@ pub(super) struct Column {
     pub(super) kind: ColumnKind,
     /// `true` if the column can't be `NULL`.
     pub(super) required: bool,
+    /// `true` if it is `GENERATED ALWAYS AS IDENTITY`.
+    pub(super) is_identity: bool,
 }
 
 impl Column {
@@ -29,6 +31,7 @@ impl Column {
             full_type: full_type.to_owned(),
             kind: ColumnKind::of(base_type),
             required,
+            is_identity: false,
         }
     }
 }
@@ -36,7 +39,7 @@ impl Column {
 /// Columns of a domain type are written as its base type.
 pub(super) const DESCRIBE: &str = "SELECT attname::text, \
     format_type(CASE typtype WHEN 'd' THEN typbasetype ELSE pg_type.oid END, -1), format_type(atttypid, atttypmod), \
-    attnotnull, atthasdef OR attidentity <> '', atttypid \
+    attnotnull, atthasdef OR attidentity <> '', atttypid, attidentity = 'a' \
     FROM pg_catalog.pg_attribute JOIN pg_catalog.pg_type ON pg_type.oid = atttypid \
     WHERE attrelid = to_regclass($1)::oid AND attnum > 0 AND NOT attisdropped ORDER BY attnum";
 
@@ -70,7 +73,8 @@ pub(super) fn describe(
 
         // NULLs differ in a unique index, so a row without its key would never be replaced.
         let required = not_null || target.key.contains(&name);
-        found.push(Column::new(&name, &base, &full, required));
+        found
+            .push(Column { is_identity: row.get(6), ..Column::new(&name, &base, &full, required) });
     }
 
     let find_column = |name: &String| {

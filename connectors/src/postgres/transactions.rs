@@ -6,15 +6,19 @@ use super::epoch::Epoch;
 use super::failure::{Failure, lacks_reference};
 use super::recovery::Begun;
 use super::row;
-use super::statements::{CREATE_MARKERS, FIND_MARKERS};
+use super::rules::Rules;
+use super::statements::{CREATE_MARKERS, FIND_MARKERS, HAS_MARKERS, quote_table};
 use super::trial::{examine, try_rows};
 use super::value::Value;
 use crate::kit::failpoints::failpoint;
 use crate::kit::transactional::{TransactionId, TransactionalSink};
 use postgres::error::SqlState;
+use postgres::types::Type;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Instant;
+use tidegate_engine::checkpoint::marks::Step;
+use tidegate_engine::copies::{Mirror, Ownership};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::observe::RecordTap;
 
@@ -32,6 +36,13 @@ pub(super) struct Target {
     pub(super) columns: Vec<String>,
     /// The columns to upsert on; empty for plain inserts.
     pub(super) key: Vec<String>,
+}
+
+/// The kind of records that a sink takes.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Input {
+    Rows,
+    Changes { is_owned: bool },
 }
 
 /// Appends the values of a record. It gets the columns, and the names of those in the key.
@@ -57,7 +68,7 @@ pub(super) struct BlockedEpochs {
 /// Writes rows into the table.
 pub(super) struct Rows<T> {
     target: Target,
-    begun: Begun,
+    pub(super) begun: Begun,
     connection: Connection,
     /// `true` if the user has chosen the columns.
     pub(super) selected: bool,
@@ -72,6 +83,7 @@ pub(super) struct Rows<T> {
     streams: bool,
     /// `true` if the markers of earlier attempts were deleted.
     cleaned: bool,
+    reading: Option<u64>,
     pub(super) encode: Encode<T>,
     pub(super) tap: RecordTap,
 }
@@ -103,6 +115,7 @@ impl<T: Serialize> Rows<T> {
             prepared: Vec::new(),
             streams: false,
             cleaned: false,
+            reading: None,
             encode: encode_row,
             tap: RecordTap::default(),
         }
@@ -121,6 +134,39 @@ impl<T: Serialize> Rows<T> {
                 _ => Ok(()),
             }
         })
+    }
+
+    /// Finds the rules for the table, if the rows are changes.
+    pub(super) fn find_rules(&mut self, input: Input) -> Result {
+        let Input::Changes { is_owned } = input else { return Ok(()) };
+        let (table, others) = (self.target.table.clone(), self.begun.others.clone());
+
+        let action = format!("read the constraints of '{table}'");
+        self.begun.rules = Some(
+            self.connection
+                .run(action, move |session| Rules::load(session, &table, &others, is_owned))?,
+        );
+        self.begun.mirror.ownership = is_owned.then_some(Ownership::Declared);
+        Ok(())
+    }
+
+    /// Finds out whether the table of a sink of changes has rows.
+    pub(super) fn look_for_rows(&mut self) -> Result {
+        let Begun { attempt, mirror, rules: Some(_), .. } = self.begun.clone() else {
+            return Ok(());
+        };
+        let query =
+            format!("{HAS_MARKERS}, EXISTS (SELECT FROM {})", quote_table(&self.target.table));
+
+        self.begun.mirror = self.connection.run(
+            format!("look for rows in '{}'", self.target.table),
+            move |session| {
+                let row =
+                    session.client()?.query_typed_one(&query, &[(&attempt.sink, Type::TEXT)])?;
+                Ok(Mirror { has_markers: row.get(0), has_rows: row.get(1), ..mirror })
+            },
+        )?;
+        Ok(())
     }
 
     /// Commits epochs of a restored checkpoint, oldest first. Returns those that have to wait.
@@ -159,8 +205,10 @@ impl<T: Serialize> Rows<T> {
 
     /// Upserts the rows of a restored epoch if this program does so. That resolves conflicts with rows in the table.
     fn adopt(&self, epoch: &mut Epoch) {
-        // A deletion has only the values of its own key.
-        if epoch.rows.iter().any(Value::is_deleted) {
+        epoch.rules = self.begun.rules.filter(|_| epoch.target.table == self.target.table);
+
+        // A deletion has only the values of its own key, and so has a reading.
+        if epoch.reading.is_some() || epoch.rows.iter().any(Value::is_deleted) {
             return;
         }
 
@@ -247,7 +295,14 @@ impl<T: Serialize + Send + 'static> TransactionalSink<T> for Rows<T> {
             number: id.number,
             rows: Arc::default(),
             bytes: 0,
+            reading: self.reading.map(|id| (Step::Begin, id)),
+            rules: self.begun.rules,
         })
+    }
+
+    fn mark(&mut self, epoch: &mut Epoch, step: Step, reading: u64) {
+        epoch.reading = Some((step, reading));
+        self.reading = (step != Step::Close).then_some(reading);
     }
 
     fn write(&mut self, epoch: &mut Epoch, record: T) -> Result {
@@ -303,12 +358,13 @@ impl<T: Serialize + Send + 'static> TransactionalSink<T> for Rows<T> {
         Ok(())
     }
 
-    fn commit(&mut self, epoch: Epoch) -> Result {
+    fn commit(&mut self, mut epoch: Epoch) -> Result {
+        epoch.rules = self.begun.rules;
         if std::mem::take(&mut self.streams) {
             return self.commit_streamed(&epoch);
         }
 
-        let Begun { attempt, others } = self.begun.clone();
+        let Begun { attempt, others, .. } = self.begun.clone();
         // A checkpoint of this attempt is complete, so no restart returns to an earlier attempt.
         let is_own = epoch.attempt.id == attempt.id;
         let cleans = is_own && epoch.subtask == 0 && !self.cleaned;

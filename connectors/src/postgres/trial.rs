@@ -82,7 +82,8 @@ pub(super) fn examine(
     };
 
     let has_detail = error.as_db_error().is_some_and(|error| error.detail().is_some());
-    let mut rejection = Rejection { error, row: None, is_held: false };
+    let mut rejection =
+        Rejection { error, row: None, is_held: false, is_change: epoch.rules.is_some() };
     // If the connection fails now, the rejection is still right.
     if session.client().and_then(|client| Ok(client.batch_execute("ROLLBACK")?)).is_err() {
         return Failure::Rejected(rejection);
@@ -97,7 +98,7 @@ pub(super) fn examine(
     Failure::Rejected(rejection)
 }
 
-/// Returns `true` if a foreign key of the epoch's table refers to one of these tables.
+/// Returns `true` if a foreign key connects the epoch's table with one of these.
 fn refers_to(session: &mut Session, epoch: &Epoch, others: &[String]) -> Result<bool, Failure> {
     if others.is_empty() {
         return Ok(false);

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use tidegate_engine::time::Timestamp;
 
 /// One value of a record. Checkpoints hold it.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) enum Value {
     Null,
     /// A number, or a time in milliseconds since the epoch.
@@ -26,6 +26,7 @@ pub(super) enum Value {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ColumnKind {
     Time,
+    Interval,
     BigInt,
     Bytes,
     Json,
@@ -39,6 +40,7 @@ impl ColumnKind {
     pub(super) fn of(type_name: &str) -> Self {
         match type_name {
             "timestamp with time zone" | "timestamp without time zone" | "date" => ColumnKind::Time,
+            "interval" => ColumnKind::Interval,
             "bigint" => ColumnKind::BigInt,
             "bytea" => ColumnKind::Bytes,
             "json" | "jsonb" => ColumnKind::Json,
@@ -76,6 +78,9 @@ impl Value {
             (Value::Text(text), ColumnKind::BigInt) if let Some(millis) = millis_in(text) => {
                 millis.to_string().into()
             }
+            (Value::Text(text), ColumnKind::Interval) if text.starts_with("-P") => {
+                with_negative_parts(&text[1..]).into()
+            }
             (Value::Text(text), ColumnKind::Json) if is_json(text) => text.into(),
             // Other text only becomes JSON with quotes, even if it is a number.
             (Value::Text(text), ColumnKind::Json) => quote_json(text).into(),
@@ -112,6 +117,12 @@ fn time(millis: i64) -> String {
     } else {
         "infinity".to_owned()
     }
+}
+
+/// Turns `P1DT2H` into `P-1DT-2H`. PostgreSQL takes no sign before a whole interval.
+fn with_negative_parts(interval: &str) -> String {
+    let parts = interval.split_inclusive(char::is_alphabetic);
+    parts.flat_map(|part| [if part.len() > 1 { "-" } else { "" }, part]).collect()
 }
 
 fn hex(bytes: &[u8]) -> String {

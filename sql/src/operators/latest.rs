@@ -5,6 +5,7 @@ use super::stateful::{Context, Logic, Timed, Timing};
 use crate::row::{Row, RowChange, Value};
 use tidegate::Result;
 use tidegate::operator::StateVisitor;
+use tidegate_engine::copies::Role;
 
 /// The service that the step gives its reader.
 #[derive(Clone, Copy, PartialEq)]
@@ -28,6 +29,15 @@ pub struct Latest {
 }
 
 impl Latest {
+    /// Returns its part when the table is read again. It can't delete rows that it has forgotten.
+    pub fn role(&self, timing: Timing) -> Role {
+        match (self.duty, timing) {
+            (Duty::Forwarding, _) => Role::Passes,
+            (_, Timing::AtOnce { time_to_live: None }) => Role::KeepsRows,
+            _ => Role::Other,
+        }
+    }
+
     fn load(&self, stored: Option<&Row>) -> Option<Row> {
         stored.map(|stored| self.slots.load(stored).collect())
     }
@@ -75,6 +85,10 @@ impl Logic for Latest {
             context.emit(RowChange::new(None, self.load(last.as_ref())));
         }
         Ok(())
+    }
+
+    fn delete(&self, entry: &mut Timed<Row>, context: &mut Context) {
+        context.emit(RowChange::new(self.load(entry.content.take().as_ref()), None));
     }
 
     fn state(&mut self, state: &mut StateVisitor<'_>) -> Result {

@@ -12,9 +12,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use tidegate::job::SubtaskStats;
 use tidegate::operator::{Clock, Keyed, Operator, Progress, Signal, StateParameters, StateVisitor};
 use tidegate::prelude::*;
+use tidegate_engine::checkpoint::marks::Mark;
 use tidegate_engine::hash::{KeyShare, key_hash};
 use tidegate_engine::operators::{Entry, Scheduled};
 use tidegate_engine::stage::EmitBudget;
+use tidegate_engine::state::Unseen;
 
 /// The interval at which entries are removed whose time to live is over.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(250);
@@ -73,6 +75,9 @@ pub trait Logic: Clone + Send + 'static {
 
     /// Hears the time of the clock before the rows of a turn, a sweep or a checkpoint, if the step emits at once.
     fn note_time(&mut self, _now: Timestamp, _time_to_live: Option<i64>) {}
+
+    /// Deletes the row of a table that is no longer in its source.
+    fn delete(&self, _entry: &mut Timed<Self::Content>, _context: &mut Context) {}
 
     /// Returns the result for an input without rows.
     fn result_of_nothing(&self) -> Option<Row> {
@@ -159,6 +164,7 @@ pub struct Stateful<L: Logic> {
     pub logic: L,
     parameters: StateParameters,
     entries: Scheduled<Value, Timed<L::Content>>,
+    unseen: Unseen<Value>,
     pub context: Context,
     /// Rows that wait until earlier results have left. One row of a join can have millions.
     waiting: VecDeque<(Timestamp, Keyed<Value, L::Input>)>,
@@ -181,6 +187,7 @@ impl<L: Logic> Stateful<L> {
             logic,
             parameters,
             entries: Scheduled::new(()),
+            unseen: Unseen::default(),
             context: Context {
                 timing,
                 awaits_table: false,
@@ -232,6 +239,7 @@ impl<L: Logic> Stateful<L> {
                 return Ok(());
             }
         }
+        self.unseen.see(hash, &key)?;
         self.entries.change(hash, &key, |entry| self.logic.add(&key, entry, value, context))?
     }
 
@@ -287,6 +295,15 @@ impl<L: Logic> Stateful<L> {
         }
     }
 
+    fn delete_stale(&mut self, now: Timestamp) -> Result {
+        for key in self.unseen.take_stale(now)? {
+            self.entries.change(key_hash(&key), &key, |entry| {
+                self.logic.delete(entry, &mut self.context)
+            })?;
+        }
+        Ok(())
+    }
+
     fn is_behind(&self) -> bool {
         !self.context.results.is_empty() || !self.waiting.is_empty()
     }
@@ -315,6 +332,7 @@ impl<L: Logic> Operator<Keyed<Value, L::Input>> for Stateful<L> {
         self.owes_result = share.owns(key_hash(Value::NULL));
         self.clock = context.clock();
         self.stats = context.stats();
+        self.unseen.is_needed = context.gets_marks();
         self.context.rejects.open(context);
         Ok(())
     }
@@ -385,18 +403,25 @@ impl<L: Logic> Operator<Keyed<Value, L::Input>> for Stateful<L> {
         self.is_behind()
     }
 
+    fn mark(&mut self, mark: &Mark) -> Result {
+        self.entries.mark(mark, &mut self.unseen)
+    }
+
     fn next_timer(&self) -> Option<Timestamp> {
         if self.is_behind() {
             return Some(Timestamp::MIN);
         }
 
         let sweeps = self.context.timing.expires() && !self.context.awaits_table;
-        sweeps.then_some(self.next_sweep)
+        self.unseen.next_timer().or(sweeps.then_some(self.next_sweep))
     }
 
     fn timer<C: Collector<RowChange>>(&mut self, now: Timestamp, out: &mut C) -> Result {
         if self.is_behind() {
             return self.catch_up(out);
+        }
+        if self.unseen.next_timer().is_some() {
+            return self.delete_stale(now);
         }
 
         self.note_time(now);
@@ -414,7 +439,8 @@ impl<L: Logic> Operator<Keyed<Value, L::Input>> for Stateful<L> {
 
         SweepPause::state(&mut self.sweep_pause, state)?;
         self.logic.state(state)?;
-        self.entries.state("entries", state)
+        self.entries.state("entries", state)?;
+        self.unseen.state(state)
     }
 
     fn state_parameters(&self) -> StateParameters {

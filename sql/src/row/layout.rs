@@ -68,6 +68,8 @@ pub struct Rules {
     pub key: Vec<String>,
     /// The rows of those changes may lack it, so that only their messages have it.
     pub has_key_apart: bool,
+    /// Its values are those of a table in a database, so two that are rounded alike would merge two rows.
+    pub has_exact_key: bool,
 }
 
 impl Rules {

@@ -100,6 +100,14 @@ pub fn parse_field(text: &str, data_type: &DataType) -> ValueResult {
         return Ok(value);
     }
 
+    // Like a timestamp, a time of day with an offset becomes UTC.
+    if *data_type == types::TIME
+        && text.contains(['+', '-'])
+        && let Some(micros) = time::parse(&format!("1970-01-01 {text}"))
+    {
+        return Ok(time::value_at(micros.rem_euclid(time::DAY_MICROS), data_type));
+    }
+
     match parse(text, data_type) {
         Ok(Value::Float(number)) if has_overflowed(text, number.0) => Err(invalid(text, data_type)),
         parsed => parsed,

@@ -41,6 +41,7 @@ const IN_SQL: &[(Advice, &str)] = &[
     (CATALOG_TLS, "'ssl.ca.location' and 'ssl.certificate.location'"),
     (WAREHOUSE, "'warehouse'"),
     (PARTITION_BY, "PARTITIONED BY"),
+    (LOCATION, "'location'"),
     // Kafka
     (BROKERS, "'properties.bootstrap.servers'"),
     (NAMED_GROUP, "'scan.startup.mode' = 'group-offsets' needs 'properties.group.id'"),
@@ -64,6 +65,11 @@ const IN_SQL: &[(Advice, &str)] = &[
     (SLOT, "'slot.name'"),
     (PUBLICATION, "'publication.name'"),
     (RESTART_SNAPSHOT, "'scan.restart-snapshot' = 'true'"),
+    (READ_AGAIN, "'scan.read-again'"),
+    (READ_ALL_AGAIN, "'scan.read-again'"),
+    (KEEP_PARTITIONS, "'scan.keep-dropped-partitions' = 'true'"),
+    (OWNS_TABLE, "'sink.owns-table' = 'true'"),
+    (KEEP_ROWS, "write to a table of PostgreSQL or Iceberg without a time to live"),
 ];
 
 /// Words advice for a job that a script defines alone.

@@ -5,7 +5,7 @@ use super::lookup::{Loaded, LookupTable, RowFinder};
 use super::source::Reading;
 use super::{Accepts, Rows, Table};
 use crate::options::{Options, Setting};
-use crate::problem::PlanResult;
+use crate::problem::{PlanResult, refuse};
 use std::any::Any;
 use std::sync::Arc;
 use tidegate::connectors::Tls;
@@ -22,6 +22,11 @@ declare_options! { COMMON_OPTIONS:
 declare_options! { OUTAGE_OPTIONS:
     /// The time for which the job [waits for a system that is down](../connectors/README.md#outages-and-certificates).
     OUTAGE_TIMEOUT = "outage-timeout": Time;
+}
+
+declare_options! { MIRROR_OPTIONS:
+    /// Promises that the table has only rows of this `INSERT`, which may then delete all that its `postgres-cdc` table lacks.
+    OWNS_TABLE = "sink.owns-table": Flag or "false";
 }
 
 declare_options! { TLS_OPTIONS:
@@ -62,6 +67,14 @@ pub struct Declaration<'a> {
 }
 
 impl Declaration<'_> {
+    pub fn owns_table(&self) -> PlanResult<bool> {
+        let option = self.options.required(OWNS_TABLE)?;
+        if option.flag()? && self.table.key.is_empty() {
+            refuse!(at: option.position, "a table without a PRIMARY KEY only gets new rows; add one, or remove '{OWNS_TABLE}'");
+        }
+        option.flag()
+    }
+
     pub fn outage_timeout(&self) -> PlanResult<Option<Duration>> {
         self.options.read(OUTAGE_TIMEOUT, Setting::duration)
     }

@@ -1,6 +1,8 @@
 //! The connector `iceberg`: it appends to a table in a REST catalog, or upserts by the primary key.
 
-use super::connector::{Abilities, Declaration, Listed, TLS_OPTIONS, TableConnector, Writing};
+use super::connector::{
+    Abilities, Declaration, Listed, MIRROR_OPTIONS, TLS_OPTIONS, TableConnector, Writing,
+};
 use super::declared::declare_options;
 use super::{Accepts, Table, sink};
 use crate::options::Setting;
@@ -37,6 +39,12 @@ declare_options! { OPTIONS:
     SIGNING_NAME = "rest.signing-name": Text;
     /// The region for the signature.
     SIGNING_REGION = "rest.signing-region": Text;
+    /// The folder of a new table. By default, the catalog chooses it.
+    LOCATION = "location": Text;
+    /// Any property of the table, such as `table-properties.history.expire.min-snapshots-to-keep`.
+    PROPERTIES = "table-properties.*": Text;
+    /// Removes old snapshots and their files. By default, the sink does that only in a table that it has created.
+    EXPIRES = "sink.expire-snapshots": Flag;
     /// Only `2`.
     VERSION = "format-version": Number or "2";
     /// Only `parquet`.
@@ -54,7 +62,7 @@ declare_options! { OPTIONS:
 }
 
 pub const ICEBERG: Listed =
-    Listed { name: "iceberg", options: &[OPTIONS, TLS_OPTIONS], open: &open };
+    Listed { name: "iceberg", options: &[OPTIONS, MIRROR_OPTIONS, TLS_OPTIONS], open: &open };
 
 fn open(declared: Declaration<'_>) -> PlanResult<Box<dyn TableConnector>> {
     declared.check_options(&[])?;
@@ -96,6 +104,11 @@ fn open(declared: Declaration<'_>) -> PlanResult<Box<dyn TableConnector>> {
             ROLL_INTERVAL => sink.roll_every(option.duration()?),
             FILE_SIZE => sink.roll_bytes(option.bytes()?),
             OUTAGE_TIMEOUT => sink.outage_timeout(option.duration()?),
+            LOCATION => sink.location(&option.value),
+            EXPIRES => sink.expire_snapshots(option.flag()?),
+            name if let Some(property) = name.strip_prefix(PROPERTIES.trim_end_matches('*')) => {
+                sink.property(property, &option.value)
+            }
             _ => sink,
         };
     }
@@ -107,10 +120,15 @@ fn open(declared: Declaration<'_>) -> PlanResult<Box<dyn TableConnector>> {
             &options.required(SIGNING_REGION)?.value,
         );
     }
-    Ok(Box::new(sink))
+    Ok(Box::new(Iceberg { sink, is_owned: declared.owns_table()? }))
 }
 
-impl TableConnector for IcebergSink {
+struct Iceberg {
+    sink: IcebergSink,
+    is_owned: bool,
+}
+
+impl TableConnector for Iceberg {
     fn abilities(&self, table: &Table) -> Abilities {
         let accepts = if table.key.is_empty() { Accepts::NewRows } else { Accepts::Upserts };
         Abilities { accepts: Some(accepts), ..Abilities::default() }
@@ -122,10 +140,12 @@ impl TableConnector for IcebergSink {
     ) -> PlanResult<SinkHandle> {
         let rules = Rules { notation: Notation::Arrow, ..Rules::default() };
         let layout = table.written_layout(&table.physical(), skipped, &rules);
-        let sink = self.clone().on_error(on_error);
+        let sink = self.sink.clone().on_error(on_error);
 
         Ok(if table.key.is_empty() {
             sink::records(rows, layout).sink("sink", sink)
+        } else if self.is_owned {
+            sink::changes(rows, layout).sink("sink", sink.changes().owns_table())
         } else {
             sink::changes(rows, layout).sink("sink", sink.changes())
         })

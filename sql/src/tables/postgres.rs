@@ -4,7 +4,7 @@ mod lookup;
 mod scan;
 
 use super::connector::{
-    Abilities, Declaration, Listed, OUTAGE_OPTIONS, Reads, TableConnector, Writing,
+    Abilities, Declaration, Listed, MIRROR_OPTIONS, OUTAGE_OPTIONS, Reads, TableConnector, Writing,
 };
 use super::declared::declare_options;
 use super::lookup::{LOOKUP_OPTIONS, LookupTable, RowFinder, settings_of};
@@ -49,11 +49,15 @@ declare_options! { LOG_OPTIONS:
     PUBLICATION = "publication.name": Text;
     /// Reads all rows again if the log since the checkpoint is lost. That misses the deletions in it.
     RESTART_SNAPSHOT = "scan.restart-snapshot": Flag or "false";
+    /// Reads all rows again once, and deletes the others from the job's copies, when the job resumes with a higher number.
+    READ_AGAIN = "scan.read-again": Number or "0";
+    /// Keeps the rows of partitions that are dropped, detached or truncated.
+    KEEP_PARTITIONS = "scan.keep-dropped-partitions": Flag or "false";
 }
 
 pub const JDBC: Listed = Listed {
     name: "jdbc",
-    options: &[OPTIONS, OUTAGE_OPTIONS, LOOKUP_OPTIONS],
+    options: &[OPTIONS, MIRROR_OPTIONS, OUTAGE_OPTIONS, LOOKUP_OPTIONS],
     open: &|declared| Ok(Box::new(Postgres::of_jdbc(declared)?)),
 };
 
@@ -71,6 +75,9 @@ pub struct Postgres {
     slot: Option<String>,
     publication: Option<String>,
     restarts_snapshot: bool,
+    request: u64,
+    keeps_partitions: bool,
+    is_owned: bool,
     outage_timeout: Option<Duration>,
     lookups: LookupSettings,
 }
@@ -85,6 +92,9 @@ impl Postgres {
             slot: None,
             publication: None,
             restarts_snapshot: false,
+            request: 0,
+            keeps_partitions: false,
+            is_owned: declared.owns_table()?,
             outage_timeout: declared.outage_timeout()?,
             lookups: settings_of(&mut declared)?,
         })
@@ -111,6 +121,9 @@ impl Postgres {
             slot: Some(options.required(SLOT)?.value.clone()),
             publication: options.text(PUBLICATION),
             restarts_snapshot: options.required(RESTART_SNAPSHOT)?.flag()?,
+            request: options.required(READ_AGAIN)?.number()?,
+            keeps_partitions: options.required(KEEP_PARTITIONS)?.flag()?,
+            is_owned: false,
             outage_timeout: declared.outage_timeout()?,
             lookups: LookupSettings::new(),
         })
@@ -167,7 +180,8 @@ impl TableConnector for Postgres {
             return Ok(reading.with(json_layout(&columns), scan));
         };
 
-        let rules = Rules { key: reading.table.key_names(), ..Rules::default() };
+        let rules =
+            Rules { key: reading.table.key_names(), has_exact_key: true, ..Rules::default() };
         let layout = reading.layout(&reading.table.physical(), &rules, Matching::ByName);
         let source = layout.during(|| PostgresSource::<KeyRow, TableRow>::table(&self.table));
         let source = self.publication.iter().fold(source, |source, name| source.publication(name));
@@ -176,8 +190,15 @@ impl TableConnector for Postgres {
             .into_iter()
             .fold(source, |source, time| source.outage_timeout(time));
         let source = if self.restarts_snapshot { source.restart_snapshot() } else { source };
-        Ok(reading
-            .with(layout, source.url(&self.url).slot(slot).on_error(reading.on_error.clone())))
+        let source = if self.keeps_partitions { source.keep_dropped_partitions() } else { source };
+        Ok(reading.with(
+            layout,
+            source
+                .read_all_again(self.request)
+                .url(&self.url)
+                .slot(slot)
+                .on_error(reading.on_error.clone()),
+        ))
     }
 
     fn write(&self, Writing { table, rows, skipped, .. }: Writing<'_>) -> PlanResult<SinkHandle> {
@@ -191,6 +212,8 @@ impl TableConnector for Postgres {
 
         Ok(if table.key.is_empty() {
             sink::records(rows, layout).sink("sink", sink)
+        } else if self.is_owned {
+            sink::changes(rows, layout).sink("sink", sink.changes().owns_table())
         } else {
             sink::changes(rows, layout).sink("sink", sink.changes())
         })

@@ -223,6 +223,7 @@ impl<S: Source<Item: IntoChange>> Source for TableSource<S> {
         check_splits(splits: &[Vec<u8>], may_drop: bool) -> Result;
         local_only() -> Option<&'static str>;
         allows_trial() -> bool;
+        follows_tables() -> bool;
         is_region_bound() -> bool;
         replayable() -> bool;
         bounded() -> bool;

@@ -21,13 +21,13 @@ const WINDOW_BYTES: u64 = 4 << 20;
 
 /// An open file. Clones share it.
 #[derive(Clone)]
-pub(super) struct Chunks {
+pub(crate) struct Chunks {
     size: u64,
     shared: Arc<Mutex<Shared>>,
 }
 
 struct Shared {
-    file: SourceFile,
+    fetch: Box<dyn Fn(Range<u64>) -> io::Result<Bytes> + Send>,
     /// The offset and the bytes of the latest request for each column, by the end of the column.
     windows: BTreeMap<u64, (u64, Bytes)>,
     /// The reader turns errors into text, which would make an outage look like damage.
@@ -35,9 +35,20 @@ struct Shared {
 }
 
 impl Chunks {
-    pub fn new(file: SourceFile, size: u64) -> Self {
+    pub(super) fn new(file: SourceFile, size: u64) -> Self {
+        Chunks::fetched_by(move |range| read_range(&file, range), size)
+    }
+
+    /// Creates a file whose function returns all bytes of a range.
+    pub fn fetched_by(
+        fetch: impl Fn(Range<u64>) -> io::Result<Bytes> + Send + 'static,
+        size: u64,
+    ) -> Self {
         let windows = BTreeMap::from([(size, Default::default())]);
-        Chunks { size, shared: Arc::new(Mutex::new(Shared { file, windows, error: None })) }
+        Chunks {
+            size,
+            shared: Arc::new(Mutex::new(Shared { fetch: Box::new(fetch), windows, error: None })),
+        }
     }
 
     /// Prepares for a row group whose columns end at these offsets.
@@ -63,14 +74,14 @@ impl Chunks {
         }
         check_size(length)?;
 
-        let Shared { file, windows, error } = &mut *self.shared.lock();
+        let Shared { fetch, windows, error } = &mut *self.shared.lock();
         let (&column_end, (offset, bytes)) =
             windows.range_mut(start + 1..).next().expect("one ends with the file");
         let end_with = |more: u64| column_end.min(start + more).max(start + length);
 
         if start < *offset || end_with(more) > *offset + bytes.len() as u64 {
             *offset = if self.size > WINDOW_BYTES { start } else { 0 };
-            *bytes = read_range(file, *offset..end_with(WINDOW_BYTES))
+            *bytes = fetch(*offset..end_with(WINDOW_BYTES))
                 .map_err(|cause| ParquetError::General(error.insert(cause).to_string()))?;
         }
         Ok(bytes.slice((start - *offset) as usize..))

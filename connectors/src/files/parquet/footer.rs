@@ -7,14 +7,22 @@ use crate::mapping::calendar::{Calendar, SPARK_KEYS};
 use crate::mapping::times::Form;
 use crate::mapping::tree::Spelling;
 use arrow_schema::{DataType, Field, FieldRef, Fields, Schema, TimeUnit};
-use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions};
+use parquet::arrow::ProjectionMask;
+use parquet::arrow::arrow_reader::{
+    ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReader,
+    ParquetRecordBatchReaderBuilder,
+};
 use parquet::basic::{ConvertedType, LogicalType, Type};
 use parquet::errors::Result;
 use parquet::file::metadata::{ColumnChunkMetaData, FileMetaData};
 use parquet::file::statistics::Statistics;
 use parquet::schema::types::ColumnDescriptor;
 
-pub(super) struct Footer {
+/// The limits of the rows that are decoded together.
+const BATCH_ROWS: i64 = 2048;
+const BATCH_BYTES: i64 = 4 << 20;
+
+pub(crate) struct Footer {
     pub arrow: ArrowReaderMetadata,
     /// One for each column.
     pub meanings: Vec<Meaning>,
@@ -38,6 +46,32 @@ impl Footer {
 
         let meanings = meanings_of(&columns, arrow.metadata().file_metadata(), &mut 0);
         Ok(Footer { arrow, meanings })
+    }
+
+    /// Returns the batches with some columns of a row group that has rows.
+    pub fn decode(
+        &self,
+        chunks: &Chunks,
+        group: usize,
+        columns: &[usize],
+        skipped_rows: u64,
+    ) -> Result<ParquetRecordBatchReader> {
+        let sizes = self.arrow.metadata().row_group(group);
+        // A dictionary stores a long text once, and a batch once for each row.
+        let text_bytes =
+            sizes.columns().iter().filter_map(|column| column.unencoded_byte_array_data_bytes());
+        let bytes = text_bytes.fold(0, i64::saturating_add).max(sizes.total_byte_size());
+        let row_bytes = (bytes / sizes.num_rows()).max(1);
+
+        ParquetRecordBatchReaderBuilder::new_with_metadata(chunks.clone(), self.arrow.clone())
+            .with_row_groups(vec![group])
+            .with_projection(ProjectionMask::roots(
+                self.arrow.parquet_schema(),
+                columns.iter().copied(),
+            ))
+            .with_offset(skipped_rows as usize)
+            .with_batch_size((BATCH_BYTES / row_bytes).clamp(1, BATCH_ROWS) as usize)
+            .build()
     }
 
     /// Returns the columns with the types that a reader should ask for, if it has none of its own.

@@ -4,7 +4,7 @@ use crate::files::bundled::Partitioner;
 use crate::format::columns::blocks::Batches;
 use crate::format::columns::skipped::Converter;
 use crate::kit::advice::SET_DEAD_LETTERS;
-use crate::kit::bundle::{Gather, Pack, Partitions, Rows, SEGMENT_BYTES};
+use crate::kit::bundle::{Gather, Pack, Partitions, Rows, SEGMENT_BYTES, SegmentBuilder};
 use crate::kit::dead_letters::{BadRecords, OnError};
 use arrow_array::RecordBatch;
 use arrow_schema::Fields;
@@ -13,6 +13,7 @@ use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tidegate_engine::build::OpenContext;
+use tidegate_engine::checkpoint::marks::Step;
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::observe::{RecordTap, SubtaskStats};
 
@@ -40,6 +41,14 @@ pub(crate) trait TableLayout {
 
     /// Returns the description for segments.
     fn description(&self) -> Arc<str>;
+
+    /// Returns the ids of the columns that the records fill.
+    fn column_ids(&self) -> Vec<i32>;
+
+    /// Takes a step of a reading. Returns the description of a segment without rows, if the table must hear of it.
+    fn mark(&mut self, _step: Step, _reading: u64) -> Option<Arc<str>> {
+        None
+    }
 }
 
 /// The records of one subtask on their way into a segment.
@@ -196,6 +205,15 @@ impl<T: Serialize + DeserializeOwned + 'static, P: 'static> Rows for ArrowRows<T
 
         let description = self.table.as_ref().map(|table| table.description()).unwrap_or_default();
         Ok(std::mem::take(&mut self.batches).into_pack(partitions, description))
+    }
+
+    fn mark(&mut self, step: Step, reading: u64) -> Option<Pack> {
+        let description = self.table.as_mut()?.mark(step, reading)?;
+        Some(Box::new(|| SegmentBuilder::default().finish(description)))
+    }
+
+    fn column_ids(&self) -> Vec<i32> {
+        self.table.as_ref().map(|table| table.column_ids()).unwrap_or_default()
     }
 
     fn has_written_letters(&self) -> Result<bool> {

@@ -8,16 +8,10 @@ use crate::files::source::listing::Listing;
 use crate::files::source::plan::Split;
 use crate::kit::reader_thread::Outlet;
 use arrow_array::StructArray;
-use parquet::arrow::ProjectionMask;
-use parquet::arrow::arrow_reader::{ParquetRecordBatchReader, ParquetRecordBatchReaderBuilder};
 use parquet::file::reader::Length;
 use std::path::Path;
 use std::sync::Arc;
 use tidegate_engine::error::{Error, Result};
-
-/// The limits of the rows that are decoded together.
-const BATCH_ROWS: i64 = 2048;
-const BATCH_BYTES: i64 = 4 << 20;
 
 /// Rows of the first unfinished split.
 pub(super) struct Fetched {
@@ -83,7 +77,9 @@ impl Thread {
 
             chunks.enter(columns.iter().map(|(start, length)| start + length));
             let skipped = next - rows.start;
-            for batch in decode(footer, chunks, number, &projection.columns, skipped)? {
+            for batch in
+                footer.decode(chunks, number, &projection.columns, skipped).map_err(Error::user)?
+            {
                 let batch = batch.map_err(|error| {
                     let column = damaged_column(footer, chunks, number, &projection.columns);
                     let place = column.map(|name| format!("column '{name:.80}': "));
@@ -108,29 +104,6 @@ impl Thread {
     }
 }
 
-/// Returns the batches with some columns of a row group that has rows.
-fn decode(
-    footer: &Footer,
-    chunks: &Chunks,
-    group: usize,
-    columns: &[usize],
-    skipped_rows: u64,
-) -> Result<ParquetRecordBatchReader> {
-    let sizes = footer.arrow.metadata().row_group(group);
-    let row_bytes = (sizes.total_byte_size() / sizes.num_rows()).max(1);
-
-    ParquetRecordBatchReaderBuilder::new_with_metadata(chunks.clone(), footer.arrow.clone())
-        .with_row_groups(vec![group])
-        .with_projection(ProjectionMask::roots(
-            footer.arrow.parquet_schema(),
-            columns.iter().copied(),
-        ))
-        .with_offset(skipped_rows as usize)
-        .with_batch_size((BATCH_BYTES / row_bytes).clamp(1, BATCH_ROWS) as usize)
-        .build()
-        .map_err(Error::user)
-}
-
 /// Decodes each column alone, because the library's errors name none.
 #[cold]
 fn damaged_column<'a>(
@@ -141,7 +114,8 @@ fn damaged_column<'a>(
 ) -> Option<&'a str> {
     let fails = |column: &&usize| {
         !chunks.has_failed()
-            && decode(footer, chunks, group, &[**column], 0)
+            && footer
+                .decode(chunks, group, &[**column], 0)
                 .is_ok_and(|mut batches| batches.any(|batch| batch.is_err()))
     };
     Some(footer.arrow.schema().field(*columns.iter().find(fails)?).name())

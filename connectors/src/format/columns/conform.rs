@@ -8,13 +8,17 @@ use crate::mapping::numbers::Scale;
 use arrow_array::cast::AsArray;
 use arrow_array::{
     Array, ArrayRef, BooleanArray, Decimal128Array, FixedSizeBinaryArray, ListArray, MapArray,
-    StringArray, StructArray, new_null_array,
+    StringArray, StructArray, UInt32Array, new_null_array,
 };
 use arrow_cast::{CastOptions, cast_with_options};
-use arrow_schema::{DataType, Fields, TimeUnit};
+use arrow_schema::{DataType, Field, Fields, TimeUnit};
 use arrow_select::nullif::nullif;
+use arrow_select::take::take;
 use std::sync::Arc;
 use uuid::Uuid;
+
+/// Returns the value for a column without a field, as one row; `None` if the table has no default for it.
+pub(crate) type Defaults<'a> = &'a dyn Fn(&Field) -> Option<Result<ArrayRef>>;
 
 /// Returns the position of the column for a field.
 pub(crate) fn find_column(columns: &Fields, field: &str) -> Option<usize> {
@@ -23,7 +27,11 @@ pub(crate) fn find_column(columns: &Fields, field: &str) -> Option<usize> {
 }
 
 /// Returns rows with other columns. Without any rows, it checks the types.
-pub(crate) fn conform(rows: &StructArray, columns: &Fields) -> Result<StructArray> {
+pub(crate) fn conform(
+    rows: &StructArray,
+    columns: &Fields,
+    defaults: Defaults<'_>,
+) -> Result<StructArray> {
     let absent = rows.nulls().map(|present| BooleanArray::new(!present.inner(), None));
     let mut arrays = vec![None; columns.len()];
 
@@ -42,7 +50,7 @@ pub(crate) fn conform(rows: &StructArray, columns: &Fields) -> Result<StructArra
             return Err(Misfit::value("it is None, and its column is required").within(name));
         }
         arrays[position] = Some(
-            convert(&values, columns[position].data_type())
+            convert(&values, columns[position].data_type(), defaults)
                 .map_err(|misfit| misfit.within(name))?,
         );
     }
@@ -50,6 +58,10 @@ pub(crate) fn conform(rows: &StructArray, columns: &Fields) -> Result<StructArra
     let arrays =
         arrays.into_iter().zip(columns).map(|(array, column)| match array {
             Some(array) => Ok(array),
+            None if let Some(default) = defaults(column) => {
+                let default = default.map_err(|misfit| misfit.within(column.name()))?;
+                take(&default, &UInt32Array::from_value(0, rows.len()), None).map_err(Misfit::value)
+            }
             None if column.is_nullable() => Ok(new_null_array(column.data_type(), rows.len())),
             None => Err(Misfit::mismatch("the type lacks it, and its column is required")
                 .within(column.name())),
@@ -58,16 +70,16 @@ pub(crate) fn conform(rows: &StructArray, columns: &Fields) -> Result<StructArra
         .map_err(Misfit::value)
 }
 
-fn convert(values: &ArrayRef, to: &DataType) -> Result<ArrayRef> {
+fn convert(values: &ArrayRef, to: &DataType, defaults: Defaults<'_>) -> Result<ArrayRef> {
     use DataType::{Decimal128, FixedSizeBinary, Int64, List, Map, Struct, Timestamp, Utf8};
 
     let nulls = values.nulls().cloned();
     Ok(match (values.data_type(), to) {
         (from, to) if from == to => values.clone(),
-        (Struct(_), Struct(columns)) => Arc::new(conform(values.as_struct(), columns)?),
+        (Struct(_), Struct(columns)) => Arc::new(conform(values.as_struct(), columns, defaults)?),
         (List(_), List(item)) => {
             let lists: &ListArray = values.as_list();
-            let items = convert(lists.values(), item.data_type())?;
+            let items = convert(lists.values(), item.data_type(), defaults)?;
             Arc::new(
                 ListArray::try_new(item.clone(), lists.offsets().clone(), items, nulls)
                     .map_err(Misfit::value)?,
@@ -75,7 +87,7 @@ fn convert(values: &ArrayRef, to: &DataType) -> Result<ArrayRef> {
         }
         (Map(..), Map(entry, _)) if let Struct(columns) = entry.data_type() => {
             let maps = values.as_map();
-            let entries = conform(maps.entries(), columns)?;
+            let entries = conform(maps.entries(), columns, defaults)?;
             Arc::new(
                 MapArray::try_new(entry.clone(), maps.offsets().clone(), entries, nulls, false)
                     .map_err(Misfit::value)?,
@@ -120,7 +132,7 @@ fn keeps_meaning(from: &DataType, to: &DataType) -> bool {
     }
 }
 
-fn cast(values: &ArrayRef, to: &DataType) -> Result<ArrayRef> {
+pub(crate) fn cast(values: &ArrayRef, to: &DataType) -> Result<ArrayRef> {
     // A "safe" cast would turn a value that doesn't fit into null.
     cast_with_options(values, to, &CastOptions { safe: false, ..CastOptions::default() })
         .map_err(Misfit::value)

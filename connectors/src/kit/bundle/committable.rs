@@ -7,7 +7,7 @@ use tidegate_engine::checkpoint::codec;
 use tidegate_engine::error::{Error, Result};
 
 /// The format of committables and of their segments.
-const VERSION: u8 = 1;
+const VERSION: u8 = 2;
 
 /// One attempt of a sink. All committables of a checkpoint have the same one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,6 +39,8 @@ pub(crate) struct Committable {
     pub first: u64,
     /// For each segment, the number of the first one of its bundle.
     pub bundles: Vec<u64>,
+    /// For tables: the ids of the columns that the run fills. Version 1 ends before them.
+    pub columns: Vec<i32>,
 }
 
 impl Committable {
@@ -54,6 +56,7 @@ impl Committable {
     pub fn decode(bytes: &[u8]) -> Result<Self> {
         match bytes.split_first() {
             Some((&VERSION, rest)) => codec::decode(rest),
+            Some((1, rest)) => codec::decode(&[rest, &codec::encode(&Vec::<i32>::new())?].concat()),
             _ => Err(Error::user(
                 "the output in the checkpoint has an unknown format; resume with the version that wrote it",
             )),
@@ -66,7 +69,7 @@ impl Committable {
 }
 
 /// Returns the subtask and the segments of each bundle that may be unpublished. Those of a subtask are in order.
-pub(super) fn find_bundles(committables: &[Committable]) -> Vec<(u32, Range<u64>)> {
+pub(crate) fn find_bundles(committables: &[Committable]) -> Vec<(u32, Range<u64>)> {
     let mut ends = BTreeMap::new();
     for committable in committables {
         for (number, &first) in (committable.first..).zip(&committable.bundles) {
@@ -92,6 +95,7 @@ mod tests {
                 subtask,
                 first,
                 bundles,
+                columns: Vec::new(),
             },
         );
 

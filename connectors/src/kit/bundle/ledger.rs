@@ -43,12 +43,23 @@ pub(super) struct Ledger {
 }
 
 impl Ledger {
-    pub fn new(run: Run, committer: Committer, context: &OpenContext<'_>) -> Result<Self> {
+    pub fn new(
+        run: Run,
+        columns: Vec<i32>,
+        committer: Committer,
+        context: &OpenContext<'_>,
+    ) -> Result<Self> {
         Ok(Ledger {
             spool: Spool::start(context.waker())?,
             committer,
             is_checkpointed: context.checkpointed(),
-            epoch: Committable { run, subtask: context.subtask(), first: 0, bundles: Vec::new() },
+            epoch: Committable {
+                run,
+                subtask: context.subtask(),
+                first: 0,
+                bundles: Vec::new(),
+                columns,
+            },
             preparing: VecDeque::new(),
             held: VecDeque::new(),
             covered: if context.checkpointed() { 0 } else { u64::MAX },
@@ -130,7 +141,8 @@ impl Ledger {
 
     /// Ends the epoch at a barrier.
     pub fn prepare(&mut self) {
-        let next = Committable { first: self.epoch.end(), bundles: Vec::new(), ..self.epoch };
+        let next =
+            Committable { first: self.epoch.end(), bundles: Vec::new(), ..self.epoch.clone() };
         self.preparing.push_back(std::mem::replace(&mut self.epoch, next));
     }
 

@@ -5,6 +5,7 @@ use super::{Cause, Committer, Gather, Limits, Partitions, Rows, Run};
 use std::sync::Arc;
 use std::time::Duration;
 use tidegate_engine::build::OpenContext;
+use tidegate_engine::checkpoint::marks::Step;
 use tidegate_engine::checkpoint::{CheckpointId, LocalFiles, UploadedFiles};
 use tidegate_engine::error::Result;
 use tidegate_engine::metrics::Gauge;
@@ -39,9 +40,9 @@ impl<R: Rows> BundleWriter<R> {
     ) -> Result<Self> {
         let metrics = context.metrics().add_group("bundles");
         Ok(BundleWriter {
+            ledger: Ledger::new(run, rows.column_ids(), committer, context)?,
             rows,
             partitions: Partitions::new(limits),
-            ledger: Ledger::new(run, committer, context)?,
             has_records: false,
             flush_end: 0,
             has_written_letters: true,
@@ -124,6 +125,15 @@ impl<T, R: Gather<T>> SinkWriter<T> for BundleWriter<R> {
 
     fn flushed(&mut self) -> Result<bool> {
         Ok(self.is_flushed())
+    }
+
+    fn mark(&mut self, step: Step, reading: u64) -> Result {
+        self.end_bundle(Cause::Subtask)?;
+        if let Some(pack) = self.rows.mark(step, reading) {
+            self.ledger.add_segment(pack)?;
+            self.ledger.close_bundle(Cause::Subtask);
+        }
+        Ok(())
     }
 
     fn two_phase(&mut self) -> Option<&mut dyn TwoPhaseCommit> {

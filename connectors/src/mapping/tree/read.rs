@@ -20,12 +20,16 @@ use tidegate_engine::time::buffered::{BufferedNumbers, is_buffer};
 impl Tree<'_> {
     /// Returns the record. Types such as UUIDs and IP addresses expect text only if the format `is_human_readable`.
     pub fn read<T: DeserializeOwned>(&self, is_human_readable: bool) -> Result<T> {
-        let context = Context {
-            is_human_readable,
-            record_fields: LazyCell::new(FieldNames::of::<T>),
-            budget: Budget::default(),
-            buffered: RefCell::default(),
-        };
+        self.read_in(Context::new::<T>(is_human_readable))
+    }
+
+    /// Returns the key of a row. Fails if its type would round a time.
+    #[cfg(feature = "postgres")]
+    pub fn read_key<T: DeserializeOwned>(&self) -> Result<T> {
+        self.read_in(Context { identifies_row: true, ..Context::new::<T>(true) })
+    }
+
+    fn read_in<T: DeserializeOwned>(&self, context: Context) -> Result<T> {
         T::deserialize(Reader {
             tree: self,
             context: &context,
@@ -42,6 +46,19 @@ struct Context {
     record_fields: LazyCell<Option<FieldNames>>,
     budget: Budget,
     buffered: RefCell<BufferedNumbers>,
+    identifies_row: bool,
+}
+
+impl Context {
+    fn new<T: DeserializeOwned>(is_human_readable: bool) -> Self {
+        Context {
+            is_human_readable,
+            record_fields: LazyCell::new(FieldNames::of::<T>),
+            budget: Budget::default(),
+            buffered: RefCell::default(),
+            identifies_row: false,
+        }
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -70,6 +87,9 @@ impl<'t> Reader<'t> {
 
     fn integer<V: Visitor<'t>>(self, visitor: V) -> Result<V::Value> {
         let number = match self.single().tree {
+            Tree::Time(time) if is_timestamp::<V::Value>() && self.context.identifies_row => {
+                time.millis_of_key()?.into()
+            }
             Tree::Time(time) if is_timestamp::<V::Value>() => time.millis()?.into(),
             Tree::Count(time, number) if is_timestamp::<V::Value>() => {
                 time.millis_of(*number)?.into()

@@ -2,13 +2,15 @@
 //! would hold back vacuum, and would have to start again after each failure.
 
 use super::Settings;
-use super::catalog::{Catalog, WITH_FAMILY};
+use super::catalog::Catalog;
 use super::database::Database;
+use super::definition::WITH_FAMILY;
 use super::key_order::KeyOrder;
-use crate::kit::reader_thread::ReaderThread;
+use super::table::Table;
+use crate::kit::reader_thread::{Outlet, ReaderThread};
 use crate::postgres::connection::Session;
 use crate::postgres::failure::Failure;
-use crate::postgres::kinds::TEXT_SETTINGS;
+use crate::postgres::kinds::{RAW_BYTES, TEXT_SETTINGS};
 use crate::postgres::shape::{Row, Shape};
 use crate::postgres::statements::{quote, quote_all, quote_table};
 use postgres::{SimpleQueryMessage, SimpleQueryRow};
@@ -26,6 +28,7 @@ const FIRST_FETCH_ROWS: usize = 16;
 const MAX_FETCH_ROWS: usize = 1000;
 
 const WRITERS_INTERVAL: Duration = Duration::from_millis(100);
+const CHANGE_INTERVAL: Duration = Duration::from_millis(250);
 const WARNING_TRIES: u32 = 100;
 
 const WRITERS: &str = "
@@ -36,6 +39,14 @@ const WRITERS: &str = "
 /// Without `row_security`, a policy would hide rows silently. Without `synchronous_commit`, the mark would wait for a standby.
 const CHUNK_SETTINGS: &str = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SET LOCAL row_security = off; \
     SET LOCAL synchronous_commit = local";
+
+/// Tells whether a table was altered while the transaction waited for its lock. After a rewrite, it would look empty. Functions
+/// see the present catalog, and queries that of the transaction's start.
+const IS_ALTERED: &str = "
+    SELECT NOT EXISTS (SELECT FROM pg_class WHERE oid = to_regclass($1))
+        OR EXISTS (SELECT FROM pg_class JOIN family USING (oid) WHERE nullif(relfilenode, 0) IS DISTINCT FROM pg_relation_filenode(oid))
+        OR EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass($1) AND attnum > 0 AND NOT attisdropped
+            AND attname IS DISTINCT FROM (pg_identify_object_as_address('pg_class'::regclass, attrelid, attnum)).object_names[3])";
 
 /// The log has only the lower half of a transaction's id.
 const VISIBILITY: &str = "
@@ -48,6 +59,11 @@ pub(super) struct Visibility {
 }
 
 impl Visibility {
+    pub fn of(session: &mut Session) -> Result<Self, Failure> {
+        let seen = session.client()?.query_one(VISIBILITY, &[])?;
+        Ok(Visibility { first_unseen: seen.try_get(0)?, running: seen.try_get(1)? })
+    }
+
     pub fn sees(&self, transaction: u32) -> bool {
         // The ids wrap around.
         transaction.wrapping_sub(self.first_unseen).cast_signed() < 0
@@ -78,22 +94,31 @@ impl Request {
     pub fn start(mut self, database: &Database, waker: Waker) -> Result<ReaderThread<Chunk>> {
         let mut database = database.clone();
         ReaderThread::start("tidegate-snapshot", 1, waker, move |outlet| {
-            self.read_all(&mut database, |chunk| outlet.send(chunk))
+            self.read_all(&mut database, &outlet)
         })
     }
 
-    fn read_all(&mut self, database: &mut Database, send: impl Fn(Chunk) -> Result) -> Result {
+    fn read_all(&mut self, database: &mut Database, outlet: &Outlet<Chunk>) -> Result {
         self.wait_for_writers(database)?;
         loop {
             let request = self.clone();
-            let chunk = database.run(move |session, settings| request.read(session, settings))?;
-            match chunk.rows.back() {
-                Some(last) if !chunk.is_last => {
-                    self.after = chunk.shape.owned_key(Row::Queried(last))
-                }
-                _ => return send(chunk),
+            let Some(chunk) =
+                database.run(move |session, settings| request.read(session, settings))?
+            else {
+                outlet.pause(CHANGE_INTERVAL)?;
+                continue;
+            };
+            if chunk.is_last {
+                return outlet.send(chunk);
             }
-            send(chunk)?;
+
+            let last =
+                chunk.rows.iter().map(Row::Queried).rfind(|row| chunk.shape.has_readable_key(*row));
+            let last = last.ok_or_else(|| {
+                database.settings.refuse("the keys of a whole chunk are not UTF-8; correct them")
+            })?;
+            self.after = chunk.shape.owned_key(last);
+            outlet.send(chunk)?;
         }
     }
 
@@ -125,16 +150,42 @@ impl Request {
         Ok(())
     }
 
-    fn read(&self, session: &mut Session, settings: &Settings) -> Result<Chunk, Failure> {
-        // The lock comes before the first query: a table that is rewritten after that would look empty.
-        let from = self.catalog.tables[self.table].in_statement();
-        session.begin(&format!(
-            "{CHUNK_SETTINGS}; {TEXT_SETTINGS}; LOCK {from} IN ACCESS SHARE MODE"
-        ))?;
-        let seen = session.client()?.query_one(VISIBILITY, &[])?;
-        let visibility = Visibility { first_unseen: seen.try_get(0)?, running: seen.try_get(1)? };
+    /// Begins a transaction that locks the table. Returns its definition, unless the follower must hear of a change first.
+    fn lock(&self, session: &mut Session, settings: &Settings) -> Result<Option<Table>, Failure> {
+        let known = &self.catalog.tables[self.table];
+        let row_type = &settings.tables[self.table].1;
+        known.check_access(row_type).map_err(|reason| settings.refuse(reason))?;
 
-        let table = self.catalog.reload(session, settings, self.table)?;
+        // Unlike `LOCK`, a query needs only the right to read some columns.
+        let from = known.in_statement();
+        session.begin(&format!(
+            "{CHUNK_SETTINGS}; {TEXT_SETTINGS}; {RAW_BYTES}; SELECT FROM {from} LIMIT 0"
+        ))?;
+        let is_altered: bool = session
+            .client()?
+            .query_one(&format!("{WITH_FAMILY}{IS_ALTERED}"), &[&quote_table(&known.name)])?
+            .try_get(0)?;
+
+        let table =
+            if is_altered { None } else { Some(Table::load(session, settings, self.table)?) };
+        let needed = |table: &Table| -> Vec<_> {
+            table
+                .needed_columns(row_type)
+                .iter()
+                .map(|column| (column.number, column.name.clone(), column.type_oid))
+                .collect()
+        };
+        Ok(table.filter(|table| table.identity == known.identity && needed(table) == needed(known)))
+    }
+
+    fn read(&self, session: &mut Session, settings: &Settings) -> Result<Option<Chunk>, Failure> {
+        let Some(table) = self.lock(session, settings)? else {
+            session.client()?.batch_execute("ROLLBACK")?;
+            return Ok(None);
+        };
+        let visibility = Visibility::of(session)?;
+
+        let from = table.in_statement();
         let shape = table
             .shape(&settings.tables[self.table].1, &self.catalog.kinds)
             .map_err(|reason| settings.refuse(reason))?;
@@ -157,7 +208,7 @@ impl Request {
             "SELECT pg_logical_emit_message(true, '{}', '{mark}'); COMMIT",
             self.prefix
         ))?;
-        Ok(Chunk { mark, visibility, shape, rows: fetched.rows, is_last })
+        Ok(Some(Chunk { mark, visibility, shape, rows: fetched.rows, is_last }))
     }
 }
 

@@ -1,13 +1,13 @@
 //! The thread that receives the log, and connects again after an outage.
 
-use super::catalog::{Catalog, gap};
 use super::database::Database;
-use super::position::{History, Place, Position, TablePosition};
+use super::login::log_in;
+use super::look::Look;
+use super::position::{History, Place, Position};
 use super::slot::{Slot, Trouble};
-use super::{link, publication};
+use super::start::{Start, gap, skip_gap};
 use crate::kit::client::retry_delay;
 use crate::kit::outage::Outage;
-use crate::postgres::kinds::TEXT_SETTINGS;
 use crate::postgres::statements::quote;
 use pgwire_replication::{Lsn, ReplicationClient, ReplicationConfig, ReplicationEvent};
 use postgres::config::ChannelBinding;
@@ -17,6 +17,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use tidegate_engine::error::{Error, Result, catch};
 use tidegate_engine::hash::random;
+use tidegate_engine::sync::Mutex;
 use tidegate_engine::waker::Waker;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Notify;
@@ -32,23 +33,27 @@ const BATCH_TIME: Duration = Duration::from_millis(2);
 const BUFFERED_EVENTS: usize = 64;
 
 const CONFIRM_INTERVAL: Duration = Duration::from_millis(250);
+/// The server answers each report of the position, so a log that is silent for longer has a fault.
+const PING_INTERVAL: Duration = Duration::from_secs(1);
+const MIN_SILENCE: Duration = Duration::from_secs(5);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// The time for which the job waits for a slot that somebody else has.
 const IN_USE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) enum Event {
     /// The first event, with the position from which the log follows.
-    Started(Position, Arc<Catalog>),
+    Started(Position, Box<Look>),
     /// The log repeats the transaction in which the connection has ended.
     Reconnected(History),
     Log(Vec<ReplicationEvent>),
-    Failed(Error),
 }
 
 /// The connection of the threads to their reader.
 #[derive(Clone)]
 pub(super) struct Outlet {
     pub events: Sender<Event>,
+    /// The first error of a thread. It doesn't queue behind the log, which may wait for that thread.
+    pub failure: Arc<Mutex<Option<Error>>>,
     pub waker: Waker,
     /// The position before which the job needs no log.
     pub confirmed: Arc<AtomicU64>,
@@ -62,26 +67,27 @@ impl Outlet {
     /// Runs the work of a thread, and reports the error that ends it.
     pub fn report(&self, work: impl FnOnce() -> Result<Infallible>) {
         let Err(error) = catch(work);
-        // This fails only if the reader is gone.
-        let _ = self.events.blocking_send(Event::Failed(error));
+        self.failure.lock().get_or_insert(error);
         self.waker.wake();
     }
 }
 
-pub(super) fn start(database: &Database, position: Position, outlet: Outlet) -> Result {
+pub(super) fn start(database: &Database, start: Start, outlet: Outlet) -> Result {
     database.spawn("tidegate-log", move |database| {
-        outlet.report(|| Feed::new(database, position, outlet.clone())?.run())
+        outlet.report(|| Feed::new(database, start, outlet.clone())?.run())
     })
 }
 
 struct Feed {
     database: Database,
-    catalog: Arc<Catalog>,
+    /// `None` once the log has flowed.
+    first_look: Option<Look>,
     config: ReplicationConfig,
     /// Its place is that of the last transaction that was sent to the reader.
     position: Position,
     outlet: Outlet,
-    has_started: bool,
+    /// The end of the server's log when the present connection was made.
+    end_at_login: u64,
     /// The failed tries since the log has flowed.
     tries: u32,
     /// The start of the names of connections from which this one may take the slot.
@@ -89,7 +95,7 @@ struct Feed {
 }
 
 impl Feed {
-    fn new(database: Database, mut position: Position, outlet: Outlet) -> Result<Self> {
+    fn new(database: Database, start: Start, outlet: Outlet) -> Result<Self> {
         let settings = &database.settings;
         if database.server.config.get_channel_binding() == ChannelBinding::Require {
             return Err(
@@ -99,13 +105,13 @@ impl Feed {
 
         // The feed needs no ordinary connection after this.
         let mut setup = database.clone();
-        let catalog = setup.run(publication::publish)?;
+        let (position, look) =
+            setup.run(move |session, settings| start.prepare(session, settings))?;
         let (user, name): (String, String) = setup.run(|session, _| {
             let login =
                 session.client()?.query_one("SELECT session_user, current_database()", &[])?;
             Ok((login.try_get(0)?, login.try_get(1)?))
         })?;
-        position.tables = continued_tables(&position, &catalog, &database)?;
 
         let predecessor = format!("tidegate {:016x}", position.lineage);
         let password =
@@ -121,17 +127,18 @@ impl Feed {
         .with_application_name(format!("{predecessor} {:016x}", random()))
         .with_buffer_size(BUFFERED_EVENTS)
         .with_status_interval(CONFIRM_INTERVAL)
+        .with_wakeup_interval(PING_INTERVAL)
         // By default, the library would confirm the start, which no checkpoint may have.
         .with_ack_lsn(Lsn::ZERO);
         config.options = database.server.config.get_options().map(str::to_owned);
 
         Ok(Feed {
             database,
-            catalog: catalog.into(),
+            first_look: Some(look),
             config,
             position,
             outlet,
-            has_started: false,
+            end_at_login: 0,
             tries: 0,
             predecessor,
         })
@@ -146,7 +153,7 @@ impl Feed {
             if self.tries == 0 {
                 in_use_since = None;
                 if let Trouble::Outage(reason) = &trouble
-                    && self.has_started
+                    && self.first_look.is_none()
                 {
                     tracing::warn!(
                         "lost the log of slot '{}', and connects again: {reason}",
@@ -165,16 +172,18 @@ impl Feed {
                         settings.refuse(format_args!("{reason}; give each job its own slot"))
                     );
                 }
-                Trouble::Gap(reason) if settings.may_restart_snapshot && !self.has_started => {
+                Trouble::Gap(reason) => {
+                    if !self
+                        .first_look
+                        .as_mut()
+                        .is_some_and(|look| skip_gap(&mut self.position, look, &settings))
+                    {
+                        return Err(gap(&settings, &self.position, &reason));
+                    }
                     tracing::warn!(
-                        "{reason}; reads all rows again, and misses the deletions in the gap"
+                        "{reason}; reads all rows again, as the deletions in the gap are unknown"
                     );
-                    self.position =
-                        Position { lineage: self.position.lineage, ..Position::default() };
-                    self.position.tables =
-                        continued_tables(&self.position, &self.catalog, &self.database)?;
                 }
-                Trouble::Gap(reason) => return Err(gap(&settings, &reason)),
                 Trouble::Refused(reason) => return Err(settings.refuse(reason)),
             }
 
@@ -240,9 +249,9 @@ impl Feed {
         // From now on, another connection of this lineage is a successor.
         self.predecessor = self.config.application_name.clone().unwrap_or_default();
 
-        let event = match std::mem::replace(&mut self.has_started, true) {
-            false => Event::Started(self.position.clone(), self.catalog.clone()),
-            true => Event::Reconnected(history),
+        let event = match self.first_look.take() {
+            Some(look) => Event::Started(self.position.clone(), look.into()),
+            None => Event::Reconnected(history),
         };
         // This fails only if the reader is gone.
         let _ = self.outlet.events.send(event).await;
@@ -252,19 +261,14 @@ impl Feed {
 
     /// Logs in. Returns the client, the server's history, and the position of the slot.
     async fn find_slot(
-        &self,
+        &mut self,
         relays: &Runtime,
     ) -> Result<(ReplicationClient, History, Option<Lsn>), Trouble> {
         let lsn = Lsn(self.position.place.lsn);
-        let connected = link::connect(
-            &self.database.server,
-            self.config.clone().with_start_lsn(lsn),
-            self.tries as usize,
-            relays,
-        )
-        .await;
-        let mut client = connected.map_err(|error| Trouble::Outage(error.to_string()))?;
-        client.simple_query(TEXT_SETTINGS).await?;
+        let config = self.config.clone().with_start_lsn(lsn);
+        let mut client =
+            log_in(self.database.server.clone(), config, self.tries as usize, relays).await?;
+        self.end_at_login = client.identify_system().await?.xlogpos.0;
 
         let mut slot = Slot { client: &mut client, name: &self.database.settings.slot };
         let confirmed = slot.find(&self.predecessor).await?;
@@ -273,31 +277,38 @@ impl Feed {
     }
 
     async fn forward(&mut self, mut client: ReplicationClient) -> Result<Infallible, Trouble> {
-        loop {
+        let patience = MIN_SILENCE.max(self.database.settings.timeout / 2);
+        let mut silence = Duration::ZERO;
+
+        while silence < patience {
             client.update_applied_lsn(Lsn(self.outlet.confirmed.load(Relaxed)));
             let Ok(room) = timeout(CONFIRM_INTERVAL, self.outlet.events.reserve()).await else {
                 continue;
             };
             let room = room.map_err(|_| Trouble::Refused("the subtask has ended".to_owned()))?;
             let Ok(first) = timeout(CONFIRM_INTERVAL, next(&mut client)).await else {
-                self.outlet.outage.answered();
+                silence += CONFIRM_INTERVAL;
                 continue;
             };
+            silence = Duration::ZERO;
 
             let mut batch = vec![first?];
             timeout(BATCH_TIME, fill(&mut batch, &mut client)).await.unwrap_or(Ok(()))?;
-            if let Some(place) =
-                batch.iter().filter_map(place_of).max().filter(|place| *place > self.position.place)
-            {
-                // A server that accepts each connection, and then fails at the same place, is still down.
+            let place = batch.iter().filter_map(place_of).max().unwrap_or_default();
+            // A server that accepts each connection, and then fails at the same place, is still down.
+            if place > self.position.place || place.lsn >= self.end_at_login {
                 self.outlet.outage.answered();
-                self.position.place = place;
+                self.position.place = self.position.place.max(place);
                 self.tries = 0;
             }
 
             room.send(Event::Log(batch));
             self.outlet.waker.wake();
         }
+
+        let reason = "its log is silent";
+        self.outlet.outage.unanswered(silence, &format!(": {reason}"));
+        Err(Trouble::Outage(reason.to_owned()))
     }
 }
 
@@ -332,35 +343,4 @@ async fn fill(
         batch.push(event);
     }
     Ok(())
-}
-
-/// Returns the position of each table. A new one starts with a snapshot.
-fn continued_tables(
-    position: &Position,
-    catalog: &Catalog,
-    database: &Database,
-) -> Result<Vec<TablePosition>> {
-    let mut tables = Vec::new();
-    for table in &catalog.tables {
-        let mut saved = position.tables.iter().find(|saved| saved.name == table.name);
-        if let Some(difference) =
-            saved.and_then(|saved| saved.identity.difference(&table.identity, &table.name))
-        {
-            if !database.settings.may_restart_snapshot {
-                return Err(gap(&database.settings, &difference));
-            }
-            tracing::warn!(
-                "{difference}; reads its rows again, and misses the deletions in the gap"
-            );
-            saved = None;
-        }
-
-        let unread_after = saved.map_or(Some(Vec::new()), |saved| saved.unread_after.clone());
-        tables.push(TablePosition {
-            name: table.name.clone(),
-            identity: table.identity.clone(),
-            unread_after,
-        });
-    }
-    Ok(tables)
 }

@@ -1,21 +1,23 @@
 //! Emits the changes in the log and the rows of snapshots, and keeps the position after the last of them.
 
-use super::catalog::Catalog;
+mod events;
+
 use super::chunks::Chunk;
 use super::database::Database;
 use super::feed::place_of;
-use super::position::{Place, Position};
+use super::look::Look;
+use super::position::{Place, Position, Reading};
+use super::relation::{Domains, Relation};
+use super::repair::Repair;
 use super::snapshot::{Marked, Snapshot};
+use super::watch::Watch;
 use crate::kit::dead_letters::BadRecords;
 use crate::mapping::misfit::{Cause, Misfit};
 use crate::postgres::shape::{Decode, Row, Shape};
-use pg_walstream::{
-    ColumnData, ColumnInfo, LogicalReplicationMessage as Message, LogicalReplicationParser,
-};
+use pg_walstream::{ColumnData, LogicalReplicationMessage as Message, LogicalReplicationParser};
 use pgwire_replication::{Lsn, ReplicationEvent};
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::sync::Arc;
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::error::Result;
 use tidegate_engine::observe::RecordTap;
@@ -44,8 +46,10 @@ struct Transaction {
 pub(super) struct Follower<R> {
     pub database: Database,
     pub position: Position,
-    /// `None` until the log flows.
-    pub catalog: Option<Arc<Catalog>>,
+    /// The latest definitions; `None` until the log flows.
+    pub look: Option<Look>,
+    pub repair: Repair,
+    pub watch: Watch,
     pub bad: BadRecords,
     pub origin: RecordOrigin,
     /// The records of this attempt, and the rows of its snapshots.
@@ -55,8 +59,9 @@ pub(super) struct Follower<R> {
     waker: Waker,
     tap: RecordTap,
     parser: LogicalReplicationParser,
-    /// The number and the latest shape of each table, by its id in the database.
-    relations: BTreeMap<u32, (usize, Rc<Shape>)>,
+    /// The latest columns of each table, by its id in the database.
+    relations: BTreeMap<u32, Rc<Relation>>,
+    domains: Domains,
     transaction: Transaction,
     snapshot: Option<Snapshot>,
     /// A table, and its rows that precede the next event of the log.
@@ -69,12 +74,16 @@ impl<R> Follower<R> {
         position: Position,
         decoders: Vec<Decode<R>>,
         bad: BadRecords,
+        repair: Repair,
         context: &OpenContext<'_>,
     ) -> Self {
         Follower {
             database,
             position,
-            catalog: None,
+            look: None,
+            repair,
+            watch: Watch::new(context),
+            domains: Domains::default(),
             bad,
             origin: context.origin(),
             emitted: 0,
@@ -98,10 +107,17 @@ impl<R> Follower<R> {
             .iter()
             .enumerate()
             .find_map(|(number, table)| Some((number, table.unread_after.clone()?)));
-        let start = |((table, after), catalog)| {
-            Snapshot::start(&self.database, catalog, table, after, self.waker.clone())
-        };
-        self.snapshot = unread.zip(self.catalog.clone()).map(start).transpose()?;
+
+        self.snapshot = None;
+        if let (Some((table, after)), Some(look)) = (unread, &self.look) {
+            self.snapshot = Some(Snapshot::start(
+                &self.database,
+                look.catalog.clone(),
+                table,
+                after,
+                self.waker.clone(),
+            )?);
+        }
         Ok(())
     }
 
@@ -114,6 +130,14 @@ impl<R> Follower<R> {
         self.origin
             .enter(move |table, lsn| format!("{}@{}", settings.tables[table as usize].0, Lsn(lsn)));
         self.origin.set(0, self.position.place.lsn);
+
+        // A chunk that is half emitted still moves the position of its table.
+        if self.look.is_some() && !self.has_due_rows() {
+            self.watch.take_look().map_or(Ok(()), |look| self.adopt(look))?;
+            if self.repair.readings.advance(&mut self.position) {
+                self.start_snapshot()?;
+            }
+        }
         Ok(())
     }
 
@@ -126,7 +150,10 @@ impl<R> Follower<R> {
 
         let mut last = None;
         for row in chunk.rows.drain(..budget.min(chunk.rows.len())) {
-            self.emit(table, &chunk.shape, Row::Queried(last.insert(row)), Effect::Upsert, out)?;
+            let row = Row::Queried(last.insert(row));
+            if let Some(misfit) = self.emit(table, &chunk.shape, row, Effect::Upsert, out)? {
+                self.reject_row(&chunk.shape, row, &misfit)?;
+            }
             self.snapshot_rows += 1;
         }
 
@@ -144,12 +171,16 @@ impl<R> Follower<R> {
         Ok(())
     }
 
-    /// Handles an event of the log. Returns `false` if it has to wait for a chunk.
+    /// Handles an event of the log. Returns `false` if it has to wait for a chunk, a look or a mark.
     pub fn handle(
         &mut self,
         event: &ReplicationEvent,
         out: &mut impl Collector<R>,
     ) -> Result<bool> {
+        if self.position.reading.as_ref().is_some_and(Reading::holds_log) {
+            return Ok(false);
+        }
+
         match event {
             ReplicationEvent::Begin { final_lsn, xid, commit_time_micros } => {
                 self.transaction = Transaction {
@@ -163,7 +194,7 @@ impl<R> Follower<R> {
                     .parser
                     .parse_wal_message_bytes(data.clone())
                     .map_err(|error| self.database.settings.refuse(error))?;
-                self.handle_message(&parsed.message, out)?;
+                return self.handle_message(&parsed.message, out);
             }
             ReplicationEvent::Message { prefix, content, .. }
                 if let Some(snapshot) = &mut self.snapshot =>
@@ -182,30 +213,36 @@ impl<R> Follower<R> {
         Ok(true)
     }
 
-    fn handle_message(&mut self, message: &Message, out: &mut impl Collector<R>) -> Result {
+    fn handle_message(&mut self, message: &Message, out: &mut impl Collector<R>) -> Result<bool> {
         let (oid, old, new) = match message {
             Message::Insert { relation_id, tuple } => (relation_id, None, Some(tuple)),
             Message::Update { relation_id, old_tuple, new_tuple, .. } => {
                 (relation_id, old_tuple.as_ref(), Some(new_tuple))
             }
             Message::Delete { relation_id, old_tuple, .. } => (relation_id, Some(old_tuple), None),
-            Message::Relation { relation_id, columns, .. } => {
-                return self.describe(*relation_id, columns);
+            Message::Relation { relation_id, relation_name, columns, .. } => {
+                return Ok(self.describe(*relation_id, relation_name, columns));
             }
-            Message::Truncate { relation_ids, .. } if self.count_change() => {
-                return self.reject_truncation(relation_ids);
+            Message::Truncate { relation_ids, .. } => return self.truncate(relation_ids),
+            Message::Type { type_id, namespace, type_name } => {
+                self.domains.add(*type_id, namespace, type_name);
+                return Ok(true);
             }
-            _ => return Ok(()),
+            _ => return Ok(true),
         };
 
         // Changes of other tables count too, because the next version of the job may follow other ones.
         if self.count_change()
-            && let Some((table, shape)) = self.relations.get(oid).cloned()
+            && let Some(relation) = self.relations.get(oid).cloned()
         {
+            let has_key = relation.identifies_rows || matches!(message, Message::Insert { .. });
             let [old, new] = [old, new].map(|version| version.map(|tuple| &tuple.columns[..]));
-            self.emit_change(table, &shape, old, new, out)?;
+            match relation.shape.as_ref().filter(|_| has_key) {
+                Some(shape) => self.emit_change(&relation, shape, old, new, out)?,
+                None => self.skip_keyless_change(relation.table)?,
+            }
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Counts a change of the current transaction. Returns `false` if it was emitted before.
@@ -216,35 +253,14 @@ impl<R> Follower<R> {
         is_new
     }
 
-    fn describe(&mut self, oid: u32, columns: &[ColumnInfo]) -> Result {
-        let Some(catalog) = &self.catalog else { return Ok(()) };
-        let Some(number) = catalog.number_of(oid) else { return Ok(()) };
-        let settings = &self.database.settings;
-        let (name, row_type) = &settings.tables[number];
-        let key = &catalog.tables[number].key;
-
-        if !key
-            .iter()
-            .all(|wanted| columns.iter().any(|column| column.is_key() && *column.name == **wanted))
-        {
-            let reason = format!(
-                "the log of '{name}' no longer identifies rows by ({}); after a change of the key or of its REPLICA IDENTITY, start the \
-                 job from scratch with a new slot",
-                key.join(", ")
-            );
-            return Err(settings.refuse(reason));
-        }
-
-        let columns = columns.iter().map(|column| (&*column.name, column.type_id));
-        let shape = Shape::new(columns, key, row_type, &catalog.kinds)
-            .map_err(|reason| settings.refuse(reason))?;
-        self.relations.insert(oid, (number, shape.into()));
-        Ok(())
+    /// Returns `true` if a snapshot replaces what the present transaction has done to a table.
+    fn is_old(&self, table: usize) -> bool {
+        self.transaction.place.lsn < self.position.tables[table].old_before
     }
 
     fn emit_change(
         &mut self,
-        table: usize,
+        relation: &Relation,
         shape: &Shape,
         old: Option<&[ColumnData]>,
         new: Option<&[ColumnData]>,
@@ -255,18 +271,30 @@ impl<R> Follower<R> {
             .map(Row::logged)
             .filter(|old| new.is_none_or(|new| shape.key_texts(*old).ne(shape.key_texts(new))));
 
+        // An old row may be gone without a trace. An old deletion may concern a row that an earlier job has written.
+        let table = relation.table;
+        let new =
+            new.filter(|_| !self.is_old(table) || self.repair.readings.receivers.has_other_sinks());
+
         for (row, effect) in [(deleted, Effect::Delete), (new, Effect::Upsert)] {
             let Some(row) = row else { continue };
+            if let Some(misfit) = self.emit(table, shape, row, effect, out)? {
+                if self.is_replaceable(relation, row, effect)? {
+                    continue;
+                }
+                self.reject_row(shape, row, &misfit)?;
+            }
+
             if let Some(snapshot) =
                 self.snapshot.as_mut().filter(|snapshot| snapshot.table == table)
             {
                 snapshot.note_change(shape, row, self.transaction.id);
             }
-            self.emit(table, shape, row, effect, out)?;
         }
         Ok(())
     }
 
+    /// Emits a row, or returns the reason why it doesn't fit.
     fn emit(
         &mut self,
         table: usize,
@@ -274,7 +302,7 @@ impl<R> Follower<R> {
         row: Row<'_>,
         effect: Effect,
         out: &mut impl Collector<R>,
-    ) -> Result {
+    ) -> Result<Option<Misfit>> {
         self.origin.set(table as u64, self.transaction.place.lsn);
         let fields = (effect == Effect::Upsert).then(|| shape.fields_of(row));
 
@@ -286,9 +314,9 @@ impl<R> Follower<R> {
                     let text = format!("{kind}{}", shape.json_of(row));
                     self.tap.show(text.as_bytes(), self.origin.describe());
                 }
-                out.collect(Timestamp(self.transaction.committed_millis), record)
+                out.collect(Timestamp(self.transaction.committed_millis), record).map(|()| None)
             }
-            Err(misfit) => self.reject_row(shape, row, &misfit),
+            Err(misfit) => Ok(Some(misfit)),
         }
     }
 
@@ -308,17 +336,6 @@ impl<R> Follower<R> {
             misfit.describe("column")
         );
         self.reject(&reason, &shape.json_of(row))
-    }
-
-    #[cold]
-    fn reject_truncation(&mut self, oids: &[u32]) -> Result {
-        for oid in oids {
-            if let Some((table, _)) = self.relations.get(oid) {
-                self.origin.set(*table as u64, self.transaction.place.lsn);
-                self.reject("the table was truncated, and the deleted keys are unknown", "{}")?;
-            }
-        }
-        Ok(())
     }
 
     fn reject(&mut self, reason: &str, json: &str) -> Result {

@@ -70,7 +70,28 @@ async fn relay(mut local: UnixStream, remote: Box<dyn Stream>) -> io::Result<()>
     };
     tokio::select! {
         ended = receive => ended,
-        ended = tokio::io::copy(&mut from_client, &mut to_server) => ended.map(drop),
+        ended = send_asking(&mut from_client, &mut to_server) => ended,
+    }
+}
+
+/// Copies the client's messages, and makes each report of its position ask for a reply. The library has no option for that.
+async fn send_asking(
+    client: &mut (impl AsyncRead + Unpin),
+    server: &mut (impl AsyncWrite + Unpin),
+) -> io::Result<()> {
+    // The first message has no tag.
+    let mut message = Vec::new();
+    loop {
+        let length = client.read_u32().await?;
+        message.extend(length.to_be_bytes());
+        client.take(u64::from(length).saturating_sub(4)).read_to_end(&mut message).await?;
+
+        if let [b'd', _, _, _, _, b'r', .., wants_reply] = &mut message[..] {
+            *wants_reply = 1;
+        }
+        server.write_all(&message).await?;
+        server.flush().await?;
+        message = vec![client.read_u8().await?];
     }
 }
 

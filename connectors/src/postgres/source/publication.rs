@@ -64,7 +64,7 @@ fn missing_statement(
     }
     if !is_whole {
         let reason = format!(
-            "the publication '{name}' leaves out rows, columns or kinds of changes; name another one with {PUBLICATION}"
+            "the publication '{name}' leaves out rows, columns or kinds of changes; let it publish all, or give a new job another one with {PUBLICATION}"
         );
         return Err(settings.refuse(reason).into());
     }
@@ -125,7 +125,7 @@ fn creation(
         .is_some()
     {
         let reason = format!(
-            "the slot exists, and the publication '{name}' doesn't; name the slot's with {PUBLICATION}, or run \
+            "the slot exists, and the publication '{name}' doesn't; rename it back, name the slot's with {PUBLICATION}, or run \
              SELECT pg_drop_replication_slot('{slot}')"
         );
         return Err(settings.refuse(reason).into());

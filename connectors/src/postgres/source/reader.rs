@@ -5,7 +5,11 @@ use super::database::Database;
 use super::feed::{self, Event, Outlet};
 use super::follower::Follower;
 use super::position::Position;
-use super::watch::Watch;
+use super::readings::Readings;
+use super::receivers::Receivers;
+use super::repair::Repair;
+use super::start::Start;
+use super::watch::Known;
 use crossbeam_channel::{Sender, bounded};
 use pgwire_replication::ReplicationEvent;
 use std::collections::VecDeque;
@@ -46,14 +50,15 @@ pub struct PostgresReader<R> {
     events: mpsc::Receiver<Event>,
     log: VecDeque<ReplicationEvent>,
     outlet: Outlet,
-    watch: Watch,
     _open: Sender<Infallible>,
     is_checkpointed: bool,
     /// The checkpoints whose positions the slot doesn't know yet.
     checkpoints: VecDeque<Saved>,
-    /// The position at which this attempt has begun, and the rows that its snapshots will have.
+    /// The position at which this attempt has begun.
     first_lsn: u64,
+    /// The rows that the present snapshots will have, and those that earlier ones had.
     estimated_rows: u64,
+    earlier_rows: u64,
     lag: Gauge,
     snapshot_share: Gauge,
 }
@@ -69,7 +74,11 @@ impl<R> PostgresReader<R> {
         let position = match context.all_restored_splits() {
             _ if context.subtask() > 0 => None,
             Some(splits) => splits.first().map(|split| Position::decode(split)).transpose()?,
-            None => Some(Position { lineage: random(), ..Position::default() }),
+            None => Some(Position {
+                lineage: random(),
+                is_new_job: context.restored_from() == CheckpointId::default(),
+                ..Position::default()
+            }),
         };
 
         let (_open, closed) = bounded(0);
@@ -78,10 +87,20 @@ impl<R> PostgresReader<R> {
         let (sender, events) = mpsc::channel(MAX_QUEUED_EVENTS);
         let metrics = context.metrics().add_group("postgres");
 
+        let (receivers, marks) = context.receivers();
+        let receivers = Receivers::new(receivers, &source.settings)?;
+        let repair = Repair {
+            readings: Readings::new(receivers, marks, context.has_volatile_checkpoints()),
+            settings: database.settings.clone(),
+            on_error: source.on_error.clone(),
+            is_checkpointed: context.checkpointed(),
+        };
+
         Ok(PostgresReader {
             phase: if position.is_some() { Phase::Opened } else { Phase::Unused },
             outlet: Outlet {
                 events: sender,
+                failure: Arc::default(),
                 waker: context.waker(),
                 confirmed: Arc::default(),
                 shutdown: Arc::default(),
@@ -92,16 +111,17 @@ impl<R> PostgresReader<R> {
                 position.unwrap_or_default(),
                 source.decoders.clone(),
                 source.on_error.open_in(context)?,
+                repair,
                 context,
             ),
             events,
             log: VecDeque::new(),
-            watch: Watch { end: Arc::default(), retained: metrics.gauge("retained.bytes") },
             _open,
             is_checkpointed: context.checkpointed(),
             checkpoints: VecDeque::new(),
             first_lsn: 0,
             estimated_rows: 0,
+            earlier_rows: 0,
             lag: metrics.gauge("lag.bytes"),
             snapshot_share: metrics.gauge("snapshot.share"),
         })
@@ -115,24 +135,14 @@ impl<R> PostgresReader<R> {
         {
             match event {
                 Event::Log(batch) => self.log = batch.into(),
-                Event::Failed(error) => return Err(error.without_record()),
-                Event::Started(position, catalog) => {
-                    let unread = catalog
-                        .tables
-                        .iter()
-                        .zip(&position.tables)
-                        .filter(|(_, saved)| saved.unread_after.is_some());
-                    self.estimated_rows = unread.map(|(table, _)| table.estimated_rows).sum();
+                Event::Started(position, look) => {
                     self.first_lsn = position.place.lsn;
-
-                    self.watch.clone().start(
-                        &follower.database,
-                        catalog.clone(),
-                        self.outlet.clone(),
-                    )?;
+                    let catalog = look.catalog.clone();
                     follower.position = position;
-                    follower.catalog = Some(catalog);
-                    follower.start_snapshot()?;
+                    follower.adopt(*look)?;
+
+                    let known = Known { catalog, tables: follower.position.tables.clone() };
+                    follower.watch.clone().start(&follower.database, known, self.outlet.clone())?;
                 }
                 Event::Reconnected(history) => {
                     follower.position.history = Some(history);
@@ -146,6 +156,10 @@ impl<R> PostgresReader<R> {
 
     /// Handles about `budget` rows or events. Returns `false` if there was nothing to do.
     fn emit(&mut self, budget: usize, out: &mut impl Collector<R>) -> Result<bool> {
+        if let Some(error) = self.outlet.failure.lock().take() {
+            return Err(error.without_record());
+        }
+
         self.follower.begin_turn()?;
         if self.follower.has_due_rows() {
             return self.follower.emit_due_rows(budget, out).map(|()| true);
@@ -165,19 +179,61 @@ impl<R> PostgresReader<R> {
     }
 
     fn bytes_behind(&self) -> u64 {
-        self.watch.end.load(Relaxed).saturating_sub(self.follower.position.place.lsn)
+        self.follower.watch.end.load(Relaxed).saturating_sub(self.follower.position.place.lsn)
+    }
+
+    /// Returns the estimated rows of the tables whose snapshots have not ended.
+    fn rows_of_unread_tables(&self) -> u64 {
+        let Follower { look, position, .. } = &self.follower;
+        let tables = look.iter().flat_map(|look| &look.catalog.tables).zip(&position.tables);
+        tables
+            .filter(|(_, saved)| saved.unread_after.is_some())
+            .map(|(table, _)| table.estimated_rows)
+            .sum()
     }
 
     fn unread_rows(&self) -> u64 {
         if self.has_read_snapshots() {
             return 0;
         }
-        self.estimated_rows.saturating_sub(self.follower.snapshot_rows).max(1)
+        self.estimated_rows.saturating_sub(self.rows_read()).max(1)
+    }
+
+    fn rows_read(&self) -> u64 {
+        self.follower.snapshot_rows - self.earlier_rows
     }
 
     fn has_read_snapshots(&self) -> bool {
-        let Follower { catalog, position, .. } = &self.follower;
-        catalog.is_some() && position.tables.iter().all(|table| table.unread_after.is_none())
+        let Follower { look, position, .. } = &self.follower;
+        look.is_some() && position.tables.iter().all(|table| table.unread_after.is_none())
+    }
+
+    fn update_metrics(&mut self) {
+        if self.has_read_snapshots() {
+            self.earlier_rows = self.follower.snapshot_rows;
+        } else if self.rows_read() == 0 {
+            self.estimated_rows = self.rows_of_unread_tables();
+        }
+
+        let unread = self.unread_rows();
+        self.snapshot_share.set(1.0 - unread as f64 / (unread + self.rows_read()).max(1) as f64);
+        self.lag.set(self.bytes_behind() as f64);
+    }
+
+    fn start(&mut self) -> Result {
+        let Follower { database, position, repair, .. } = &mut self.follower;
+        if let Some((sink, _)) =
+            repair.readings.receivers.mirrors().next().filter(|_| !self.is_checkpointed)
+        {
+            return Err(database.settings.refuse(format_args!(
+                "only checkpoints tell which changes the sink '{}' has committed; set --checkpoint-dir",
+                sink.name
+            )));
+        }
+
+        let stale_sink =
+            if position.is_new_job { repair.readings.start_from_scratch(position) } else { None };
+        feed::start(database, Start { position: position.clone(), stale_sink }, self.outlet.clone())
     }
 }
 
@@ -190,11 +246,7 @@ impl<R: 'static> SourceReader for PostgresReader<R> {
                 self.snapshot_share.set(1.0);
                 return Ok(Poll::End);
             }
-            Phase::Opened => feed::start(
-                &self.follower.database,
-                self.follower.position.clone(),
-                self.outlet.clone(),
-            )?,
+            Phase::Opened => self.start()?,
             Phase::Reading if !self.follower.bad.has_room()? => {
                 return Ok(Poll::Wait(LETTERS_INTERVAL));
             }
@@ -204,10 +256,7 @@ impl<R: 'static> SourceReader for PostgresReader<R> {
 
         let before = self.follower.emitted;
         let has_worked = self.emit(budget, out)?;
-        let unread = self.unread_rows();
-        self.snapshot_share
-            .set(1.0 - unread as f64 / (unread + self.follower.snapshot_rows).max(1) as f64);
-        self.lag.set(self.bytes_behind() as f64);
+        self.update_metrics();
 
         if !has_worked {
             self.follower.bad.write_buffered()?;
@@ -228,8 +277,8 @@ impl<R: 'static> SourceReader for PostgresReader<R> {
     }
 
     fn pending(&self) -> Option<u64> {
-        let Follower { catalog, position, emitted, snapshot_rows, .. } = &self.follower;
-        catalog.as_ref()?;
+        let Follower { look, position, emitted, snapshot_rows, .. } = &self.follower;
+        look.as_ref()?;
 
         let changes_per_byte = emitted.saturating_sub(*snapshot_rows) as f64
             / (position.place.lsn - self.first_lsn).max(1) as f64;
@@ -242,7 +291,7 @@ impl<R: 'static> SourceReader for PostgresReader<R> {
 
     fn begin_checkpoint(&mut self, id: CheckpointId) {
         // Before the log flows, the position may be that of another server.
-        if self.follower.catalog.is_some() {
+        if self.follower.look.is_some() && self.follower.repair.readings.flushes.is_none() {
             self.checkpoints.push_back(Saved {
                 id,
                 lsn: self.follower.position.place.lsn,
@@ -272,6 +321,14 @@ impl<R: 'static> SourceReader for PostgresReader<R> {
     }
 
     fn completed(&mut self, checkpoint: CheckpointId) -> Result {
+        let readings = &mut self.follower.repair.readings;
+        readings.completed(checkpoint);
+        if let Some(flushes) = &readings.flushes {
+            self.outlet.confirmed.store(flushes.committed, Relaxed);
+        }
+        // The next stage of a reading may be due.
+        self.outlet.waker.wake();
+
         for saved in self.checkpoints.iter_mut().filter(|saved| saved.id <= checkpoint) {
             saved.completed_at.get_or_insert_with(Instant::now);
         }
@@ -298,7 +355,7 @@ impl<R: 'static> SourceReader for PostgresReader<R> {
 
 impl<R> Drop for PostgresReader<R> {
     fn drop(&mut self) {
-        if self.follower.catalog.is_some() {
+        if self.follower.look.is_some() {
             let slot = &self.follower.database.settings.slot;
             tracing::warn!(
                 "the database keeps its log until this job resumes; if it never will, run SELECT pg_drop_replication_slot('{slot}')"

@@ -3,7 +3,7 @@
 //! PostgreSQL refuses all updates and deletions of such a table while a publication leaves out one of its columns: by a list of
 //! columns, or from version 18 on because the column is generated.
 
-use super::catalog::WITH_FAMILY;
+use super::definition::WITH_FAMILY;
 use crate::postgres::connection::Session;
 use crate::postgres::failure::Failure;
 use crate::postgres::statements::{quote, quote_table};

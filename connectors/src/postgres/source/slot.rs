@@ -1,7 +1,7 @@
 //! Takes the replication slot, and compares it with the job's position. The server itself would skip a gap silently.
 
 use super::position::History;
-use crate::kit::advice::RESTART_SNAPSHOT;
+use crate::kit::advice::READ_ALL_AGAIN;
 use pgwire_replication::{Lsn, PgWireError, ReplicationClient};
 
 /// A reason why the log doesn't flow.
@@ -16,6 +16,11 @@ pub(super) enum Trouble {
     Refused(String),
 }
 
+/// Returns the SQLSTATE in one of the library's messages.
+pub(super) fn code_of(message: &str) -> &str {
+    message.rsplit_once("(SQLSTATE ").unwrap_or_default().1.trim_end_matches(')')
+}
+
 impl From<PgWireError> for Trouble {
     fn from(error: PgWireError) -> Self {
         let message = match error {
@@ -26,7 +31,7 @@ impl From<PgWireError> for Trouble {
             _ => return Trouble::Refused(error.to_string()),
         };
 
-        let code = message.rsplit_once("(SQLSTATE ").unwrap_or_default().1.trim_end_matches(')');
+        let code = code_of(&message);
         match code {
             "55006" => Trouble::InUse(message),
             "53400" => {
@@ -34,6 +39,10 @@ impl From<PgWireError> for Trouble {
             }
             "42501" => Trouble::Refused(format!(
                 "{message}; give the user of the URL the attribute REPLICATION"
+            )),
+            // The server looks the publication up as of each change, and converts each character.
+            "42704" | "22P05" => Trouble::Refused(format!(
+                "{message}; the server can't send this part of its log, so drop the slot with pg_drop_replication_slot, and set {READ_ALL_AGAIN}"
             )),
             // Connection, resources, and operator intervention.
             _ if ["08", "53", "57"].iter().any(|class| code.starts_with(class)) => {
@@ -70,9 +79,12 @@ impl Slot<'_> {
         }
 
         let name = self.name;
-        let query = format!("SELECT plugin = 'pgoutput' AND database = current_database(), wal_status, confirmed_flush_lsn, active_pid, application_name
+        let query = format!("SELECT plugin = 'pgoutput' AND database = current_database(), wal_status, confirmed_flush_lsn, active_pid, application_name,
+                two_phase AND current_setting('max_prepared_transactions') <> '0'
              FROM pg_replication_slots LEFT JOIN pg_stat_activity ON pid = active_pid WHERE slot_name = '{name}'");
-        let Some([fits, status, confirmed, holder, application]) = self.ask(&query).await? else {
+        let Some([fits, status, confirmed, holder, application, sends_prepared]) =
+            self.ask(&query).await?
+        else {
             return Ok(None);
         };
 
@@ -81,10 +93,16 @@ impl Slot<'_> {
                 "the slot belongs to another database or plugin; choose another name".to_owned(),
             ));
         }
+        if sends_prepared == "t" {
+            return Err(Trouble::Refused(format!(
+                "the slot has two_phase, so it sends prepared transactions before they commit; run SELECT pg_drop_replication_slot('{name}'), \
+                 and set {READ_ALL_AGAIN} if the job resumes"
+            )));
+        }
         if status == "lost" {
             return Err(Trouble::Refused(format!(
                 "the server has deleted the slot's log, as after max_slot_wal_keep_size; run SELECT pg_drop_replication_slot('{name}'), \
-                 and start the job from scratch or with {RESTART_SNAPSHOT}"
+                 and set {READ_ALL_AGAIN}"
             )));
         }
         if let Ok(process) = holder.parse::<u32>() {
@@ -92,6 +110,11 @@ impl Slot<'_> {
                 self.client
                     .simple_query(&format!("SELECT pg_terminate_backend({process})"))
                     .await?;
+            }
+            if application == predecessor {
+                return Err(Trouble::Outage(format!(
+                    "process {process} hangs, and still has the slot"
+                )));
             }
             return Err(Trouble::InUse(format!(
                 "the slot is in use by process {process} ({application})"
@@ -107,10 +130,15 @@ impl Slot<'_> {
             self.name
         );
 
-        let command = format!(
-            r#"CREATE_REPLICATION_SLOT "{}" LOGICAL pgoutput NOEXPORT_SNAPSHOT"#,
-            self.name
-        );
+        // From version 17 on, standbys can keep a copy of the slot.
+        let can_fail_over = self
+            .ask::<0>("SELECT WHERE current_setting('server_version_num')::int >= 170000")
+            .await?
+            .is_some();
+        let options =
+            if can_fail_over { "(SNAPSHOT 'nothing', FAILOVER)" } else { "NOEXPORT_SNAPSHOT" };
+        let command =
+            format!(r#"CREATE_REPLICATION_SLOT "{}" LOGICAL pgoutput {options}"#, self.name);
         let [_, start] = self.ask(&command).await?.unwrap_or_default();
         parse(&start)
     }

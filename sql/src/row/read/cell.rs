@@ -268,6 +268,16 @@ impl<'de> Visitor<'de> for Cell<'_> {
             return self.finish(Err(text::invalid(text, &self.column.data_type)));
         }
 
+        if self.rules.has_exact_key
+            && exact::is_rounded(text, &self.column.data_type)
+            && self.rules.key.contains(&self.column.name)
+        {
+            return Err(E::custom(format_args!(
+                "the key {}",
+                exact::too_fine(text, &self.column.data_type)
+            )));
+        }
+
         self.finish(if is_csv {
             self.of_csv(text)
         } else {

@@ -10,12 +10,9 @@ pub(super) fn check_text(text: &str, column: &Column, exactness: Exactness) -> V
     let data_type = &column.data_type;
     let is_cut = match data_type {
         _ if exactness == Exactness::Rounding => false,
-        DataType::Decimal128(_, scale) => places(text) > i64::from(*scale),
-        DataType::Date32 => has_time_of_day(text),
+        DataType::Decimal128(..) | DataType::Date32 => is_rounded(text, data_type),
         _ if exactness == Exactness::Declared => false,
-        DataType::Timestamp(..) | DataType::Time32(_) => {
-            places(text) > 6 - i64::from(time::resolution(data_type).ilog10())
-        }
+        DataType::Timestamp(..) | DataType::Time32(_) => is_rounded(text, data_type),
         DataType::Float32 => !prints_as(text.parse::<f32>().unwrap_or_default(), text),
         DataType::Float64 => !prints_as(text.parse::<f64>().unwrap_or_default(), text),
         other => other.is_integer() && text::is_code(text),
@@ -27,6 +24,18 @@ pub(super) fn check_text(text: &str, column: &Column, exactness: Exactness) -> V
         return Err(too_fine(text, data_type));
     }
     Ok(())
+}
+
+/// Returns `true` for a decimal or a time with more digits than its type.
+pub(super) fn is_rounded(text: &str, data_type: &DataType) -> bool {
+    match data_type {
+        DataType::Decimal128(_, scale) => places(text) > i64::from(*scale),
+        DataType::Date32 => has_time_of_day(text),
+        DataType::Timestamp(..) | DataType::Time32(_) => {
+            places(text) > 6 - i64::from(time::resolution(data_type).ilog10())
+        }
+        _ => false,
+    }
 }
 
 /// Returns `true` for a time that is not midnight. A plain date is not parsed for that.
