@@ -3,7 +3,7 @@
 # Builds with all features go to a cache outside the checkout, so that a fresh clone need not compile RocksDB again.
 # `make demo` and `cargo` by hand share ./target instead. A CARGO_TARGET_DIR of your own wins everywhere.
 CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)
-ALL_FEATURES := install install-sql sql-programs test-sql chaos-sql sql-suites bench-sql manual pictures check test test-slow doc-examples sim valgrind chaos chaos-jobs chaos-kafka chaos-cluster chaos-life chaos-lakes chaos-formats chaos-changes demo-changes bench-changes demo-lake parquet-files bench-parquet backlog failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-real bench-flink bench-workers worker-memory growth growth-cluster handover-gap autoscale lint docs format clippy page test-long house-rules deny advisories package semver upgrade-test dist dist-check dist-test
+ALL_FEATURES := install install-sql sql-programs test-sql chaos-sql sql-suites bench-sql manual pictures check test test-slow doc-examples sim valgrind chaos chaos-jobs chaos-kafka chaos-cluster chaos-life chaos-lakes chaos-formats chaos-changes lake-upkeep demo-changes bench-changes demo-lake parquet-files bench-parquet backlog failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-real bench-flink bench-workers worker-memory growth growth-cluster handover-gap autoscale lint docs format clippy page test-long house-rules deny advisories package semver upgrade-test dist dist-check dist-test
 $(ALL_FEATURES): export CARGO_TARGET_DIR := $(or $(CARGO_TARGET_DIR),$(CACHE)/tidegate/target)
 
 # RocksDB is linked as its project has compiled it, where that can be had; otherwise cargo compiles it.
@@ -190,10 +190,15 @@ chaos-lakes: setup ## Kill and rescale jobs that write to a bucket, to Parquet a
 	@TIDEGATE_KILLS='$(or $(KILLS),200)' TIDEGATE_CHAOS_SEED='$(SEED)' \
 	  .ci/lake with cargo test $(ALL) --test lakes --test suite -- --nocapture --quiet --test-threads 3 random_kills iceberg::kills
 
-chaos-changes: setup ## Kill jobs that follow a changing table KILLS=n times, restart the database, upgrade a job, and compare the copies
+chaos-changes: setup ## Kill jobs that follow a changing table KILLS=n times, alter it in STEPS=n ways, restart the database, upgrade a job, and compare the copies
 	cargo build $(ALL) --bins --example shop_changes
-	@TIDEGATE_KILLS='$(or $(KILLS),200)' TIDEGATE_CHAOS_SEED='$(SEED)' .ci/lake with .ci/postgres with \
-	  cargo test $(ALL) --test changes --test lakes -- --nocapture --quiet random_kills_and random_changes
+	@TIDEGATE_KILLS='$(or $(KILLS),200)' TIDEGATE_STEPS='$(or $(STEPS),500)' TIDEGATE_CHAOS_SEED='$(SEED)' \
+	  TIDEGATE_POSTGRES_18=$$(.ci/postgres install 18) .ci/lake with .ci/postgres with \
+	  cargo test $(ALL) --test changes --test lakes -- --nocapture --quiet random_kills_and random_changes random_events
+
+lake-upkeep: setup ## Commit upserts to a table of Iceberg COMMITS=n times, and show its files, its metadata and the time to read it
+	cargo build $(ALL) --example shop_changes
+	@TIDEGATE_COMMITS='$(or $(COMMITS),2000)' .ci/lake with .ci/postgres with cargo test $(ALL) --test lakes -- --nocapture --quiet many_commits
 
 chaos-formats: sql-programs ## Exchange CASES=n random tables from SEED=s on with pyarrow, DuckDB and polars, in Rust and SQL
 	cargo build $(ALL) --exclude engine-docs --example any_columns

@@ -175,8 +175,8 @@ PARTS = [
         "lakes",
         Stage.SYSTEMS,
         integration("lakes"),
-        ["kafka", "lake", "postgres"],
-        paths="^connectors/(object-storage|src/(kit|format/columns|files|iceberg))|lake",
+        ["kafka", "lake", "postgres", "postgres-18"],
+        paths="^connectors/(object-storage|src/(kit|format/columns|files|iceberg|postgres))|lake",
     ),
     Part(
         "connector-suite",

@@ -5,9 +5,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use tidegate::connectors::format::{self, ConnectJson, SchemaRegistry};
+use tidegate::connectors::iceberg::IcebergChangeSink;
 use tidegate::connectors::kafka::source::KafkaSourceBuilder;
 use tidegate::connectors::kafka::{Deserializer, StartingOffsets};
-use tidegate::connectors::postgres::PostgresTables;
+use tidegate::connectors::postgres::{PostgresChangeSink, PostgresTables};
 use tidegate::prelude::*;
 use tidegate::stream::Record;
 use tidegate::window::sum;
@@ -16,6 +17,10 @@ use tidegate::window::sum;
 enum Job {
     /// Keeps the tables `copy` and `totals`.
     Copy,
+    /// Keeps `TABLE_copy` for each table of items, and the last one also in the table of Iceberg that `--into` names.
+    Mirror,
+    /// Keeps `times_copy`.
+    Times,
     /// Appends each version of an order to the table `journal`.
     Journal,
     /// Keeps the table of Iceberg that `--into` names.
@@ -66,6 +71,20 @@ struct Arguments {
     again: bool,
     #[arg(long)]
     letters: bool,
+    #[arg(long)]
+    skip: bool,
+    #[arg(long)]
+    owns: bool,
+    /// The number of the request to read the first table again, or all
+    #[arg(long, default_value_t = 0)]
+    read_first: u64,
+    #[arg(long, default_value_t = 0)]
+    read_all: u64,
+    #[arg(long)]
+    keep_partitions: bool,
+    /// The number of snapshots that the table of Iceberg keeps
+    #[arg(long)]
+    keep: Option<u32>,
     #[command(flatten)]
     env: EnvArgs,
 }
@@ -75,6 +94,21 @@ struct Order {
     id: i64,
     customer: i64,
     cents: i64,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Item {
+    id: i64,
+    n: Option<i64>,
+    note: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Times {
+    at: Timestamp,
+    span: jiff::Span,
+    hour: jiff::civil::Time,
+    documents: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -111,6 +145,9 @@ fn variable(name: &str) -> String {
 
 impl Arguments {
     fn on_error(&self) -> OnError {
+        if self.skip {
+            return OnError::Skip;
+        }
         if self.letters { DeadLetters::file("letters").into() } else { OnError::Fail }
     }
 
@@ -120,7 +157,10 @@ impl Arguments {
             .slot(&self.slot)
             .publication(self.publication.as_ref().unwrap_or(&self.slot))
             .outage_timeout(Duration::from_secs(self.timeout))
+            .read_again(&self.table[0], self.read_first)
+            .read_all_again(self.read_all)
             .on_error(self.on_error());
+        let tables = if self.keep_partitions { tables.keep_dropped_partitions() } else { tables };
         if self.again { tables.restart_snapshot() } else { tables }
     }
 
@@ -157,12 +197,52 @@ impl Arguments {
         self.topic(env, source.changes())
     }
 
-    fn lake(&self) -> IcebergSink {
-        IcebergSink::rest(variable("CATALOG"), &self.into)
+    fn lake(&self) -> IcebergChangeSink {
+        let mut sink = IcebergSink::rest(variable("CATALOG"), &self.into)
             .partition_by(&self.by)
             .roll_every(Duration::from_millis(self.roll_ms))
             .on_error(self.on_error())
-            .upsert_on(&self.key)
+            .upsert_on(&self.key);
+        if let Some(count) = self.keep {
+            sink = sink
+                .property("history.expire.max-snapshot-age-ms", "1")
+                .property("history.expire.min-snapshots-to-keep", count.to_string());
+        }
+        if self.owns { sink.changes().owns_table() } else { sink.changes() }
+    }
+
+    fn copy<T: Record>(&self, name: &str, key: &str) -> PostgresChangeSink<T> {
+        let sink = self.table(name).upsert_on([key]).changes();
+        if self.owns { sink.owns_table() } else { sink }
+    }
+
+    fn mirror(&self, env: &StreamEnv) {
+        let tables = self.table.iter().enumerate().fold(
+            PostgresSource::tables(),
+            |tables, (number, name)| {
+                tables.table(name, move |change: Change<i64, Item>| (number, change))
+            },
+        );
+        let mut branches = vec![env.source("in", self.log(tables)).boxed()];
+        for _ in 1..self.table.len() + usize::from(!self.into.is_empty()) {
+            let (one, other) = branches.remove(0).fork();
+            branches.extend([one.boxed(), other.boxed()]);
+        }
+
+        for (position, branch) in branches.into_iter().enumerate() {
+            let number = position.min(self.table.len() - 1);
+            let name = &self.table[number];
+            let items = branch
+                .filter_map(move |(table, change)| (table == number).then_some(change))
+                .rows_of(name)
+                .partition_custom(|change, _| change.key as u32)
+                .boxed();
+            if position == number {
+                items.sink(name, self.copy(&format!("{name}_copy"), "id"));
+            } else {
+                items.sink("table", self.lake());
+            }
+        }
     }
 
     fn table<T: Record>(&self, name: &str) -> PostgresSink<T> {
@@ -181,8 +261,13 @@ fn main() -> Result<()> {
                 .group_by(|order| order.customer)
                 .aggregate(sum(|order: &Order| order.cents))
                 .map_rows(|customer, cents| Total { customer: *customer, cents })
-                .sink("totals", arguments.table("totals").upsert_on(["customer"]).changes());
-            again.sink("copy", arguments.table("copy").upsert_on(["id"]).changes());
+                .sink("totals", arguments.copy("totals", "customer"));
+            again.sink("copy", arguments.copy("copy", "id"));
+        }
+        Job::Mirror => arguments.mirror(&env),
+        Job::Times => {
+            env.source("in", arguments.log(PostgresSource::<Timestamp, Times>::table("times")))
+                .sink("copy", arguments.copy("times_copy", "at"));
         }
         Job::Journal => {
             arguments
@@ -194,10 +279,10 @@ fn main() -> Result<()> {
             arguments
                 .orders(&env)?
                 .partition_custom(|change, _| change.key as u32)
-                .sink("table", arguments.lake().changes());
+                .sink("table", arguments.lake());
         }
         Job::Pairs => {
-            arguments.read::<(i64, i64), Order>(&env)?.sink("table", arguments.lake().changes());
+            arguments.read::<(i64, i64), Order>(&env)?.sink("table", arguments.lake());
         }
         Job::Notes => {
             arguments

@@ -3,7 +3,10 @@
 
 import json
 import os
+import subprocess
 import sys
+import urllib.request
+from pathlib import Path
 from typing import Any
 
 import pyarrow as pa
@@ -20,6 +23,35 @@ def catalog() -> Any:
 
     store = {"s3.endpoint": os.environ["AWS_ENDPOINT"], "s3.region": "us-east-1"}
     return RestCatalog("lake", uri=os.environ["CATALOG"], **store)
+
+
+def rest(path: str, body: object = None) -> Any:
+    """Sends a request about namespaces to the catalog, for what pyiceberg can't do."""
+    data = None if body is None else json.dumps(body).encode()
+    request = urllib.request.Request(f"{os.environ['CATALOG']}/v1/namespaces{path}", data, {"Content-Type": "application/json"})
+    return json.load(urllib.request.urlopen(request))
+
+
+def metadata(table: str) -> Any:
+    return rest("/" + table.replace(".", "/tables/"))["metadata"]
+
+
+def stored(table: str) -> list[str]:
+    """Returns the paths of all files in the folder of a table."""
+    folder = pa.fs.FileSelector(metadata(table)["location"].removeprefix("s3://"), recursive=True)
+    return [file.path for file in s3.get_file_info(folder) if file.is_file]
+
+
+def java(table: str, *columns: str) -> str:
+    """Returns some columns as Java reads them, with spaces between all values. The first one is a number, and orders the rows."""
+    Path("table.metadata.json").write_text(json.dumps(metadata(table)))
+    for path in stored(table):
+        Path(path).parent.mkdir(parents=True, exist_ok=True)
+        Path(path).write_bytes(s3.open_input_file(path).read())
+
+    program = Path(__file__).with_name("Rows.java")
+    rows = subprocess.check_output(["java", "-XX:TieredStopAtLevel=1", program, *columns], text=True).splitlines()
+    return " ".join(sorted(rows, key=lambda row: int(row.split()[0])))
 
 
 def files(location: str) -> list[Any]:

@@ -27,6 +27,7 @@ compile_pages! {
     kafka: "connectors/kafka.md",
     lakes: "connectors/lakes.md",
     lookups: "connectors/lookups.md",
+    mirrors: "connectors/mirrors.md",
     postgres: "connectors/postgres.md",
     actor_graphs: "jobs/actor-graphs.md",
     aggregates: "jobs/aggregates.md",

@@ -34,6 +34,11 @@ const SCHEMA: &str = "
         END LOOP;
     END $$";
 
+/// The tables of the job `mirror --table=t`.
+pub const ITEMS: &str = "
+    CREATE TABLE t (id bigint PRIMARY KEY, n bigint, note varchar(40)); CREATE TABLE t_copy (LIKE t INCLUDING ALL);
+    INSERT INTO t SELECT id, id, 'note ' || id FROM generate_series(1, 4) id";
+
 const DIFFERENCES: &str = "
     SELECT (SELECT count(*) FROM orders o NATURAL FULL JOIN copy c WHERE o IS NULL OR c IS NULL),
         (SELECT count(*) FROM (SELECT customer, sum(cents) AS cents FROM orders GROUP BY 1) o NATURAL FULL JOIN totals t
@@ -190,7 +195,9 @@ impl Shop {
     /// Returns `true` unless a checkpoint has all rows of the snapshots.
     pub fn is_in_snapshot(&self) -> bool {
         self.checkpoint().is_none_or(|(_, metadata)| {
-            metadata.contains("snapshot after") || metadata.contains(": 0/0,")
+            ["snapshot after", ": 0/0,", "being read again"]
+                .iter()
+                .any(|words| metadata.contains(words))
         })
     }
 
@@ -216,6 +223,34 @@ impl Shop {
     pub fn await_copy(&self, job: &mut Running) {
         self.catch_up(job);
         self.until(job, "the copy and the sums equal the database's", || self.is_copied());
+    }
+
+    /// Returns `true` if `TABLE_copy` equals a table. A missing column counts as null.
+    pub fn is_mirrored(&self, table: &str) -> bool {
+        let rows = |name: &str| {
+            self.sql(&format!(
+                "SELECT id, to_jsonb(r) ->> 'n', to_jsonb(r) ->> 'note' FROM {name} r ORDER BY id"
+            ))
+        };
+        rows(table) == rows(&format!("{table}_copy"))
+    }
+
+    /// Waits until `t_copy` equals `t`, and the job has nothing left to repair.
+    pub fn await_mirror(&self, job: &mut Running) {
+        self.until(job, "the copy equals its table", || self.is_mirrored("t"));
+        self.catch_up(job);
+        assert!(self.is_mirrored("t"), "{}", self.read("stderr"));
+    }
+
+    /// Drops the slot of a job that has ended.
+    pub fn drop_slot(&self) {
+        until("the slot is free", || self.sql("SELECT active FROM pg_replication_slots") != "t");
+        self.sql("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots");
+    }
+
+    /// Removes the checkpoints, so that the next job starts from scratch.
+    pub fn forget_job(&self) {
+        fs::remove_dir_all(self.path("checkpoints")).expect("there are checkpoints");
     }
 
     /// Asserts that a job ends with an error that has these words.

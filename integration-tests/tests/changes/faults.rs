@@ -12,11 +12,6 @@ fn copy_folder(shop: &Shop, from: &str, to: &str) {
     run_command(Command::new("cp").arg("-a").args([shop.path(from), shop.path(to)])).well();
 }
 
-fn drop_slot(shop: &Shop) {
-    until("the slot is free", || shop.sql("SELECT active FROM pg_replication_slots") == "f");
-    shop.sql("SELECT pg_drop_replication_slot('shop')");
-}
-
 #[test]
 fn what_can_not_be_followed_is_refused_before_anything_is_created() {
     let Some(shop) = Shop::new(0) else { return };
@@ -66,7 +61,8 @@ fn a_user_with_few_rights_follows_through_tls() {
     shop.sql(shop.read("stderr").split_once("administrator run").unwrap().1);
     shop.assert_fails(shop.start(&job), &["the attribute REPLICATION"]);
     shop.sql("ALTER USER reader REPLICATION; ALTER TABLE orders ENABLE ROW LEVEL SECURITY");
-    shop.assert_fails(shop.start(&job), &["row-level security"]);
+    shop.assert_fails(shop.start(&job), &["row-level security", "BYPASSRLS"]);
+    assert_eq!(shop.sql("TABLE pg_replication_slots"), "");
     assert!(!shop.read("stderr").contains("opensesame"));
 
     shop.sql("ALTER USER reader BYPASSRLS");
@@ -94,7 +90,7 @@ fn a_slot_that_is_ahead_lost_or_dropped_is_a_gap() {
     });
     shop.assert_fails(shop.start("any"), &["has deleted the slot's log"]);
     shop.set("max_slot_wal_keep_size = -1");
-    drop_slot(&shop);
+    shop.drop_slot();
     shop.assert_fails(shop.start("any"), &["the slot no longer exists"]);
 
     let mut job = shop.start("any --again");

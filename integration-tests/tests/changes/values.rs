@@ -158,3 +158,22 @@ fn partitions_are_one_table_and_names_and_keys_stay_text() {
     let seen = changes.iter().map(|change| (change[1]["n"].as_u64().unwrap(), change[2].is_null()));
     assert!(seen.eq((1..=10_001).map(|n| (n, false)).chain([(500, true), (0, false)])));
 }
+
+#[test]
+fn times_keep_their_meaning_and_no_key_is_rounded() {
+    let Some(shop) = Shop::new(0) else { return };
+    shop.sql(
+        r#"CREATE TABLE times (at timestamptz PRIMARY KEY, span interval, hour timetz, documents jsonb[]); ALTER TABLE times REPLICA IDENTITY FULL;
+           CREATE TABLE times_copy (LIKE times INCLUDING ALL); ALTER TABLE times_copy ALTER hour TYPE time;
+           INSERT INTO times VALUES ('2026-03-01Z', '-1 day -1.5 seconds', '02:00+05', ARRAY['0.12345678901234567890123', '"7"']::jsonb[])"#,
+    );
+    let mut job = shop.start("times --table=times");
+    shop.until_true(&mut job, "count(*) = 1 FROM times_copy");
+    assert_eq!(
+        shop.sql("SELECT c.hour FROM times JOIN times_copy c USING (at, span, documents)"),
+        "21:00:00"
+    );
+
+    shop.sql("UPDATE times SET at = at + '100 microseconds'");
+    shop.assert_fails(job, &["'at'", "two rows could become one", "jiff::Timestamp"]);
+}

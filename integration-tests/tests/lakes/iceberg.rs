@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::{fs, thread};
 
-const TABLE: &str = "iceberg=@.rows";
+pub const TABLE: &str = "iceberg=@.rows";
 
-fn is_commit(request: &str) -> bool {
+pub fn is_commit(request: &str) -> bool {
     request.contains("add-snapshot")
 }
 
@@ -218,6 +218,8 @@ fn waiting_rows_survive_changes_of_their_table() {
         );
         assert_fails(wide.join().expect("it ends"), &[".rows has lost its column 'note'"]);
     });
+
+    assert_fails(lake.run(&format!("{resume} --kind=wide")), &["has lost its column 'note'"]);
 
     lake.python("catalog().rename_table('@.rows', '@.kept')");
     assert_fails(lake.run(&resume), &[".rows was dropped or renamed"]);

@@ -1,6 +1,7 @@
 //! Each row appears once, however often a job is killed, rescaled or handed over. `TIDEGATE_KILLS` sets the number of kills.
 
 use crate::lake::{Lake, RECORDS, RECOVERING, RELEASE_VARIABLE};
+use crate::upkeep;
 use integration_tests::cluster::Cluster;
 use integration_tests::dice::{Dice, number};
 use integration_tests::failpoints;
@@ -50,7 +51,10 @@ fn a_job_dies_at_each_step() {
         let job =
             format!("--to={location} --partitions=3 --by=part --parallelism=2 --records=50000");
 
-        for point in failpoints::all().iter().filter(|point| point.starts_with(prefix)) {
+        for point in failpoints::all()
+            .iter()
+            .filter(|point| point.starts_with(prefix) && !upkeep::STEPS.contains(&point.as_str()))
+        {
             // The first time is in the recovery, and the later one while the job runs.
             for times in
                 [1, 7].into_iter().filter(|times| *times == 1 || !point.ends_with("inherited"))

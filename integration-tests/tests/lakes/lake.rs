@@ -3,6 +3,7 @@
 use integration_tests::processes::{
     Ended, ONE_AUTHORITY, Running, example, root, run_command, sql_program,
 };
+use integration_tests::shop::Shop;
 use integration_tests::{servers, until};
 use serde_json::Value;
 use std::ffi::OsStr;
@@ -72,6 +73,13 @@ impl Lake {
     pub fn job(&self, arguments: &str) -> Command {
         let mut command = self.command(example("lake_rows"));
         command.args(self.expand(arguments).split_whitespace()).arg("--progress=off");
+        command
+    }
+
+    /// Returns a job that follows a database.
+    pub fn follower(&self, shop: &Shop, arguments: &str) -> Command {
+        let mut command = self.command(example("shop_changes"));
+        command.args(shop.job(&self.expand(arguments)).get_args());
         command
     }
 

@@ -3,12 +3,16 @@
 mod addresses;
 mod foreign_values;
 mod golden;
+mod hosted;
 mod iceberg;
 mod kills;
 mod lake;
+mod mirrors;
 mod objects;
 mod parquet;
 mod proxy;
 mod sql;
+mod tables;
 mod unreadable;
+mod upkeep;
 mod upserts;

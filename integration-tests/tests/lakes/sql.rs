@@ -91,3 +91,22 @@ fn a_row_that_does_not_fit_fails_the_job_or_becomes_a_dead_letter() {
     assert_eq!(rows_after(&lake, &format!("{advice}; {script}")), json!([["1.50"]]));
     assert!(std::fs::read_to_string(lake.path("dead-letters.jsonl")).unwrap().contains("100.5"));
 }
+
+#[test]
+fn options_choose_the_folder_and_the_history_of_a_table() {
+    let Some(lake) = sql_program().and(Lake::new()) else { return };
+    for (expires, snapshots) in [(false, 1), (false, 2), (true, 1)] {
+        let options = format!(
+            ", 'location' = 's3://lake/@/here', 'sink.expire-snapshots' = '{expires}', 'sink.owns-table' = 'true',
+             'table-properties.history.expire.max-snapshot-age-ms' = '1')"
+        );
+        let ended = lake.sql(&format!(
+            "CREATE TABLE t (n INT PRIMARY KEY) {}; INSERT INTO t VALUES (1)",
+            WITH.replace(')', &options)
+        ));
+
+        let found =
+            lake.python("show([metadata('@.t')['location'], len(metadata('@.t')['snapshots'])])");
+        assert_eq!(found, json!([lake.expand("s3://lake/@/here"), snapshots]), "{ended:?}");
+    }
+}

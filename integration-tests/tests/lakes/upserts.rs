@@ -11,6 +11,7 @@ use integration_tests::processes::{Ended, example, root, run_command};
 use integration_tests::shop::Shop;
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use std::process::Command;
 use std::{fs, thread};
 
 /// Replaces all files, as a compaction does. The rows get other positions.
@@ -18,7 +19,7 @@ const REWRITE: &str = "table = catalog().load_table('@.orders')
     table.overwrite(table.scan().to_arrow().sort_by([('id', 'descending')]))";
 
 /// Returns all values in the order of the ids, with spaces between them.
-fn orders(lake: &Lake) -> Value {
+pub fn orders(lake: &Lake) -> Value {
     lake.python(
         "rows = catalog().load_table('@.orders').scan().to_arrow().sort_by('id').to_pylist()
          show(' '.join(str(value) for row in rows for value in row.values()))",
@@ -26,7 +27,7 @@ fn orders(lake: &Lake) -> Value {
 }
 
 /// Runs a job over changes, each with an id and the new customer.
-fn apply(lake: &Lake, options: &str, changes: &[(i64, Option<i64>)]) -> Ended {
+pub fn apply(lake: &Lake, options: &str, changes: &[(i64, Option<i64>)]) -> Ended {
     let lines = changes.iter().map(|(id, customer)| {
         let row = customer.map(|customer| json!({ "id": id, "customer": customer, "cents": 0 }));
         json!({ "key": id, "after": row }).to_string() + "\n"
@@ -43,27 +44,23 @@ fn apply(lake: &Lake, options: &str, changes: &[(i64, Option<i64>)]) -> Ended {
     )
 }
 
+/// Runs a job until its table has all that the database has now.
+pub fn finish(shop: &Shop, mut job: Command) {
+    let mut running = shop.spawn(job.arg("--savepoint-dir=savepoints"));
+    shop.catch_up(&mut running);
+    signal(running.0.id().into(), Signal::TERM);
+    assert!(running.0.wait().unwrap().success(), "{}", shop.read("stderr"));
+}
+
 #[test]
 fn random_changes_of_a_database_arrive_through_kills_and_a_rewrite() {
     let (Some(lake), Some(shop)) = (Lake::new(), Shop::new(15_000)) else { return };
     let kills = number("TIDEGATE_KILLS").unwrap_or(8);
     let mut dice = Dice::new("upserts");
     let job = |options: &str| {
-        let mut command = lake.command(example("shop_changes"));
-        command.args(
-            shop.job(
-                &lake.expand(&format!("lake --into=@.orders --by=bucket(2,customer) {options}")),
-            )
-            .get_args(),
-        );
-        command
+        lake.follower(&shop, &format!("lake --into=@.orders --by=bucket(2,customer) {options}"))
     };
-    let finish = || {
-        let mut running = shop.spawn(&mut job("--savepoint-dir=savepoints --roll-ms=60000"));
-        shop.catch_up(&mut running);
-        signal(running.0.id().into(), Signal::TERM);
-        assert!(running.0.wait().unwrap().success(), "{}", shop.read("stderr"));
-    };
+    let finish = || finish(&shop, job("--roll-ms=60000"));
 
     for kill in 1..=kills {
         shop.sql("SELECT change(500, 16000)");
@@ -140,8 +137,8 @@ fn each_old_row_is_deleted_once_in_its_own_partition() {
 
     assert_eq!(orders(&lake), "1 7 0 3 1 0");
     let counts = lake.python("table = catalog().load_table('@.orders')
-         show([table.current_snapshot().summary['total-position-deletes'], len(table.current_snapshot().manifests(table.io)) <= 8])");
-    assert_eq!(counts, json!(["7", true]));
+         show([table.current_snapshot().summary['total-records'], len(table.current_snapshot().manifests(table.io)) <= 8])");
+    assert_eq!(counts, json!(["2", true]));
 }
 
 #[test]

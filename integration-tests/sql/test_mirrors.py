@@ -1,0 +1,70 @@
+"""Copies and results follow a table of PostgreSQL also where its log doesn't tell what has happened."""
+
+from engines import attempt, folder, newest_checkpoint, wait_until
+from test_changes import PAIRS, UPSERTS, WithTables, postgres, query
+from test_connectors import drop_slot, sql
+
+OWNED = "'sink.owns-table' = 'true'"
+
+
+def declare(name: str, columns: str, connector: str, table: str, *options: str) -> str:
+    further = "".join(f", {option}" for option in options)
+    return f"CREATE TABLE {name} ({columns}) {postgres(connector, table).removesuffix(');')}{further});"
+
+
+class Mirrors(WithTables):
+    def follow(self, script: str, question: str, expected: list[str], *options: str) -> None:
+        """Runs a script until a query has its answer."""
+        with self.running(script, "--parallelism=2", *options) as job:
+            wait_until(lambda: job.poll() is not None or query(question) == expected)
+            self.assertIsNone(job.poll(), self.log.read_text())
+            self.wait_for_sweep()
+
+    def resume(self) -> str:
+        return f"--restore={next(self.state.glob(f'*/chk-{newest_checkpoint(self.state)}'))}"
+
+    def test_a_copy_a_count_and_a_topic_follow_a_truncation_and_a_lost_slot(self) -> None:
+        source, copy, counts = (self.database(PAIRS) for _ in range(3))
+        topic = self.topic("o", PAIRS, UPSERTS)
+        both = f"(TABLE {copy} ORDER BY k) UNION ALL (TABLE {counts} ORDER BY k)"
+
+        def script(request: int, *of_sinks: str) -> str:
+            return f"""{declare("s", PAIRS, "postgres-cdc", source, f"'scan.read-again' = '{request}'")} {topic}
+                {declare("c", PAIRS, "jdbc", copy, *of_sinks)} {declare("n", PAIRS, "jdbc", counts, *of_sinks)}
+                INSERT INTO c SELECT * FROM s; INSERT INTO n SELECT v, count(*) FROM s GROUP BY v;
+                INSERT INTO o SELECT v, count(*) FROM s GROUP BY v"""
+
+        sql(f"INSERT INTO {source} VALUES (1, 7)")
+        self.follow(script(0), both, ["1|7", "7|1"])
+
+        sql(f"TRUNCATE {source}; INSERT INTO {source} VALUES (2, 8), (3, 8)")
+        self.assertIn(OWNED, attempt(script(0), self.resume(), f"--checkpoint-dir={folder()}").stderr)
+        self.follow(script(0, OWNED), both, ["2|8", "3|8", "8|2"], self.resume())
+
+        drop_slot(source)
+        sql(f"DELETE FROM {source} WHERE k = 2")
+        self.follow(script(1, OWNED), both, ["3|8", "8|1"], self.resume())
+        last = {message.key(): message.value() for message in self.broker.read([self.topics["o"]])}
+        self.assertIsNone(last[b'{"k":7}'])
+
+    def test_a_new_column_is_filled_in_old_rows(self) -> None:
+        wide = f"{PAIRS}, w BIGINT"
+        source, copy = self.database(wide), self.database(wide)
+        sql(f"INSERT INTO {source} VALUES (1, 2, 3)")
+
+        def script(columns: str) -> str:
+            followed = declare("s", columns, "postgres-cdc", source, "'scan.keep-dropped-partitions' = 'true'")
+            return f"{followed} {declare('c', columns, 'jdbc', copy)} INSERT INTO c SELECT * FROM s"
+
+        self.follow(script(PAIRS), f"TABLE {copy}", ["1|2|"])
+        self.follow(script(wide), f"TABLE {copy}", ["1|2|3"], self.resume())
+
+    def test_values_keep_their_meaning_and_no_key_is_rounded(self) -> None:
+        source = self.database("k timestamp PRIMARY KEY, t timetz, j jsonb[]")
+        sql(f"""ALTER TABLE {source} REPLICA IDENTITY FULL;
+            INSERT INTO {source} VALUES ('2026-03-01 00:00:00.0001', '12:00+05', ARRAY['1.10', '"a"']::jsonb[])""")
+        script = declare("s", "k TIMESTAMP(3) PRIMARY KEY, t TIME, j ARRAY<STRING>", "postgres-cdc", source) + "SELECT t, j FROM s"
+
+        self.assertIn("would lose digits", attempt(script, f"--checkpoint-dir={folder()}").stderr)
+        with self.running(script.replace("(3)", "(6)"), "--format=json") as job:
+            self.wait_for_line(job, r'{"t":"07:00:00","j":["1.10","\"a\""]}')

@@ -1,0 +1,233 @@
+//! Whatever is done to a table, its copy becomes equal, or the job says why not. Each test follows the advice.
+
+use integration_tests::processes::Running;
+use integration_tests::shop::{ITEMS, Shop};
+
+const MIRROR: &str = "mirror --table=t --parallelism=2";
+
+const PARTITIONS: &str = "
+    CREATE TABLE t (id bigint PRIMARY KEY, n bigint, note text) PARTITION BY RANGE (id); CREATE TABLE t_copy (LIKE t INCLUDING ALL);
+    ALTER TABLE t REPLICA IDENTITY FULL, ALTER note SET STORAGE EXTERNAL;
+    CREATE TABLE t0 PARTITION OF t FOR VALUES FROM (0) TO (10); ALTER TABLE t0 REPLICA IDENTITY FULL;
+    CREATE TABLE t1 PARTITION OF t FOR VALUES FROM (10) TO (20); ALTER TABLE t1 REPLICA IDENTITY FULL;
+    INSERT INTO t SELECT id, id FROM generate_series(0, 19) id";
+
+fn start(shop: &Shop, options: &str) -> Running {
+    shop.start(&format!("{MIRROR} {options}"))
+}
+
+/// Starts the mirror, and waits until its copy is equal.
+fn mirror(shop: &Shop, options: &str) -> Running {
+    let mut job = start(shop, options);
+    shop.await_mirror(&mut job);
+    job
+}
+
+/// Runs statements while the job is stopped. It names them, and repairs its copy once it owns that.
+#[track_caller]
+fn needs_owner(shop: &Shop, statements: &str, event: &str) {
+    for statement in statements.split(';') {
+        shop.sql(statement);
+    }
+    shop.assert_fails(start(shop, ""), &[event, ".owns_table()"]);
+    mirror(shop, "--owns");
+}
+
+#[test]
+fn a_truncation_empties_only_a_copy_that_the_job_owns() {
+    let Some(shop) = Shop::new(0) else { return };
+    shop.sql(ITEMS);
+    mirror(&shop, "");
+    needs_owner(&shop, "TRUNCATE t; INSERT INTO t VALUES (7), (2)", "'t' was truncated");
+
+    shop.sql("TRUNCATE t");
+    shop.catch_up(&mut start(&shop, "--owns --skip"));
+    assert_eq!(shop.sql("SELECT id FROM t_copy ORDER BY 1"), "2 7");
+
+    // The old log can't fail a job from scratch.
+    shop.sql("INSERT INTO t VALUES (8); TRUNCATE t, t_copy; INSERT INTO t VALUES (9)");
+    shop.forget_job();
+    mirror(&shop, "");
+    assert_eq!(
+        shop.sql("SELECT count(*) FROM pg_tables WHERE tablename LIKE 'tidegate_seen%'"),
+        "0"
+    );
+}
+
+#[test]
+fn after_a_lost_slot_or_a_replaced_table_rows_are_deleted_only_on_request() {
+    let Some(shop) = Shop::on_version_18(0) else { return };
+    shop.sql(ITEMS);
+    mirror(&shop, "");
+
+    shop.drop_slot();
+    shop.forget_job();
+    needs_owner(&shop, "DELETE FROM t WHERE id = 2", "rows of an earlier job");
+
+    shop.drop_slot();
+    shop.sql("DELETE FROM t WHERE id = 3");
+    shop.assert_fails(start(&shop, "--owns"), &["no longer exists", ".read_all_again(..) to 1"]);
+    shop.assert_fails(start(&shop, "--read-all=1"), &[".owns_table()"]);
+    let job = mirror(&shop, "--owns --read-all=1");
+
+    shop.sql("DROP TABLE t; CREATE TABLE t (LIKE t_copy INCLUDING ALL); INSERT INTO t VALUES (9)");
+    shop.assert_fails(job, &["was replaced", ".read_again(..) to 2"]);
+    assert_eq!(shop.sql("SELECT id FROM t_copy ORDER BY 1"), "1 4");
+    mirror(&shop, "--owns --read-first=2");
+}
+
+#[test]
+fn old_rows_and_sums_follow_through_a_kill_at_each_stage() {
+    for backend in ["", "--state-backend=rocksdb"] {
+        let Some(shop) = Shop::new(3000) else { return };
+        let job = format!("copy --owns {backend}");
+        shop.await_copy(&mut shop.start(&job));
+        shop.drop_slot();
+        shop.sql("DELETE FROM orders WHERE customer < 20 OR id % 7 = 0");
+
+        for stage in 0..5 {
+            let mut command =
+                shop.job(&format!("{job} --read-all=1 --parallelism={}", 1 + stage % 3));
+            let mut dying =
+                shop.spawn(command.env("FAILPOINTS", "postgres_source::after_stage=2*exit"));
+            assert_eq!(dying.0.wait().unwrap().code(), None, "{}", shop.read("stderr"));
+            shop.sql("SELECT change(20, 3000)");
+        }
+
+        let mut running = shop.start(&job);
+        shop.await_copy(&mut running);
+        shop.sql("TRUNCATE orders; SELECT change(20, 3000)");
+        shop.await_copy(&mut running);
+    }
+}
+
+#[test]
+fn one_table_is_read_again_while_the_other_is_left_alone() {
+    let Some(shop) = Shop::new(0) else { return };
+    shop.sql(&format!(
+        "{ITEMS}; CREATE TABLE u (LIKE t INCLUDING ALL); CREATE TABLE u_copy (LIKE t INCLUDING ALL)"
+    ));
+    mirror(&shop, "--table=u");
+
+    shop.sql(
+        "INSERT INTO t_copy VALUES (9); INSERT INTO u_copy VALUES (9); INSERT INTO u VALUES (1)",
+    );
+    mirror(&shop, "--table=u --owns --read-first=1");
+    assert_eq!(shop.sql("SELECT id FROM u_copy ORDER BY 1"), "1 9");
+
+    // The request counts once.
+    shop.sql("INSERT INTO t_copy VALUES (9)");
+    shop.catch_up(&mut start(&shop, "--table=u --owns --read-first=1"));
+    assert!(!shop.is_mirrored("t"));
+}
+
+#[test]
+fn values_that_change_outside_of_the_log_are_read_again() {
+    let Some(shop) = Shop::on_version_18(0) else { return };
+    shop.sql(&format!("{ITEMS}; ALTER TABLE t DROP note; CREATE TYPE mood AS ENUM ('glad'); CREATE DOMAIN amount AS bigint"));
+    mirror(&shop, "");
+
+    for statements in [
+        "ALTER TABLE t ADD note mood DEFAULT 'glad'",
+        "ALTER TYPE mood RENAME VALUE 'glad' TO 'happy'",
+        "ALTER TABLE t ALTER n TYPE bigint USING n * 100",
+        "ALTER TABLE t ALTER n TYPE amount; UPDATE t SET n = 1; ALTER TABLE t ALTER n TYPE bigint; DROP DOMAIN amount",
+        "DELETE FROM t WHERE id = 4; ALTER TABLE t RENAME id TO key; UPDATE t SET n = 2; ALTER TABLE t RENAME key TO id",
+        "ALTER TABLE t DROP CONSTRAINT t_pkey; INSERT INTO t VALUES (5); ALTER TABLE t ADD PRIMARY KEY (id)",
+    ] {
+        shop.sql(statements);
+        mirror(&shop, "");
+    }
+
+    let job = mirror(&shop, "");
+    shop.sql("ALTER TABLE t RENAME note TO remark; UPDATE t SET n = 7");
+    shop.assert_fails(job, &["'note' of 't' was renamed to 'remark'", "rename it back"]);
+    assert_eq!(shop.sql("SELECT count(note) FROM t_copy"), "4");
+    shop.sql("ALTER TABLE t RENAME remark TO note");
+    mirror(&shop, "");
+}
+
+#[test]
+fn harmless_changes_stop_no_job_and_repeat_no_row() {
+    let Some(shop) = Shop::new(0) else { return };
+    shop.sql(&PARTITIONS.replace("note text", "note varchar(40)"));
+    let mut job = shop.start("any --table=t");
+    shop.catch_up(&mut job);
+
+    for statement in [
+        "VACUUM FULL",
+        "ALTER TABLE t ALTER note TYPE varchar(50)",
+        "CREATE TABLE t2 PARTITION OF t DEFAULT",
+        "GRANT SELECT (id, n, note) ON t TO PUBLIC",
+        "INSERT INTO t VALUES (99)",
+    ] {
+        shop.sql(statement);
+    }
+    shop.catch_up(&mut job);
+    assert_eq!(shop.read("stdout").lines().count(), 21);
+
+    drop(job);
+    shop.catch_up(&mut shop.start("any --table=t"));
+    assert_eq!(shop.read("stdout"), "");
+}
+
+#[test]
+fn partitions_come_and_go() {
+    let Some(shop) = Shop::on_version_18(0) else { return };
+    shop.sql(PARTITIONS);
+    let mut job = mirror(&shop, "");
+
+    shop.sql("CREATE TABLE t2 PARTITION OF t FOR VALUES FROM (20) TO (30); INSERT INTO t VALUES (20, 0, repeat('x', 3000))");
+    shop.until(&mut job, "it warns", || shop.read("stderr").contains("REPLICA IDENTITY FULL"));
+    shop.sql("UPDATE t SET n = 5");
+    shop.await_mirror(&mut job);
+    drop(job);
+
+    shop.sql("ALTER TABLE t2 REPLICA IDENTITY FULL");
+    needs_owner(&shop, "TRUNCATE t0", "'t0' of 't' was truncated");
+    needs_owner(&shop, "ALTER TABLE t DETACH PARTITION t1", "'t1' of 't' was dropped or detached");
+    shop.sql("ALTER TABLE t ATTACH PARTITION t1 DEFAULT");
+    mirror(&shop, "");
+
+    shop.sql("DROP TABLE t1");
+    shop.assert_fails(start(&shop, ""), &[".keep_dropped_partitions()"]);
+    shop.catch_up(&mut start(&shop, "--owns --keep-partitions"));
+    assert_eq!(shop.sql("SELECT count(*) FROM t_copy"), "11");
+}
+
+#[test]
+fn changes_that_a_publication_has_left_out_are_a_gap() {
+    let Some(shop) = Shop::on_version_18(0) else { return };
+    shop.sql(&format!("{ITEMS}; CREATE PUBLICATION shop FOR TABLES IN SCHEMA public WITH (publish = 'insert, update, delete', publish_via_partition_root)"));
+    shop.sql("INSERT INTO t SELECT generate_series(5, 9); CREATE TABLE root (LIKE t INCLUDING ALL) PARTITION BY RANGE (id)");
+    mirror(&shop, "");
+
+    for (away, back, event) in [
+        (
+            "PUBLICATION shop SET (publish = 'insert')",
+            "PUBLICATION shop SET (publish = 'insert, update, delete')",
+            "was altered",
+        ),
+        ("PUBLICATION shop RENAME TO other", "PUBLICATION other RENAME TO shop", "was altered"),
+        (
+            "PUBLICATION shop DROP TABLES IN SCHEMA public",
+            "PUBLICATION shop ADD TABLES IN SCHEMA public",
+            "has left",
+        ),
+        ("TABLE t SET UNLOGGED", "TABLE t SET LOGGED", "was unlogged"),
+        (
+            "TABLE root ATTACH PARTITION t DEFAULT",
+            "TABLE root DETACH PARTITION t",
+            "was a partition",
+        ),
+    ] {
+        needs_owner(
+            &shop,
+            &format!(
+                "ALTER {away}; DELETE FROM t WHERE id = (SELECT min(id) FROM t); ALTER {back}"
+            ),
+            event,
+        );
+    }
+    needs_owner(&shop, "TRUNCATE t", "was truncated");
+}
