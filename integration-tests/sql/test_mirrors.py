@@ -1,6 +1,6 @@
 """Copies and results follow a table of PostgreSQL also where its log doesn't tell what has happened."""
 
-from engines import attempt, folder, newest_checkpoint, wait_until
+from engines import attempt, folder, wait_until
 from test_changes import PAIRS, UPSERTS, WithTables, postgres, query
 from test_connectors import drop_slot, sql
 
@@ -21,7 +21,8 @@ class Mirrors(WithTables):
             self.wait_for_sweep()
 
     def resume(self) -> str:
-        return f"--restore={next(self.state.glob(f'*/chk-{newest_checkpoint(self.state)}'))}"
+        complete = (file.parent for file in self.state.glob("*/chk-*/_metadata"))
+        return f"--restore={max(complete, key=lambda path: int(path.name.removeprefix('chk-')))}"
 
     def test_a_copy_a_count_and_a_topic_follow_a_truncation_and_a_lost_slot(self) -> None:
         source, copy, counts = (self.database(PAIRS) for _ in range(3))

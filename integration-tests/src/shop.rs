@@ -201,6 +201,16 @@ impl Shop {
         })
     }
 
+    /// Waits until a checkpoint of this very run has some log, also if it has to create the slot first.
+    pub fn await_confirmation(&self, job: &mut Running) {
+        self.until_true(job, "confirmed_flush_lsn IS NOT NULL FROM pg_replication_slots");
+        let message = self.sql("SELECT pg_logical_emit_message(true, '', '')");
+        self.until_true(
+            job,
+            &format!("confirmed_flush_lsn > '{message}' FROM pg_replication_slots"),
+        );
+    }
+
     /// Waits until the job has committed all that the database has now.
     pub fn catch_up(&self, job: &mut Running) {
         let end = self.sql("SELECT pg_current_wal_flush_lsn()");
@@ -238,6 +248,7 @@ impl Shop {
     /// Waits until `t_copy` equals `t`, and the job has nothing left to repair.
     pub fn await_mirror(&self, job: &mut Running) {
         self.until(job, "the copy equals its table", || self.is_mirrored("t"));
+        self.await_confirmation(job);
         self.catch_up(job);
         assert!(self.is_mirrored("t"), "{}", self.read("stderr"));
     }

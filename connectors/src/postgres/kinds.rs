@@ -49,7 +49,7 @@ pub(super) enum Kind {
 #[derive(Clone, Copy, Default)]
 pub(super) struct Field {
     kind: FieldKind,
-    /// Those of its items, if it is a list, and otherwise its own.
+    /// The kind and the name of its items, if it is a list, and otherwise its own.
     item_kind: FieldKind,
     type_name: &'static str,
 }

@@ -89,6 +89,30 @@ pub(super) fn note_keys(target: &Target, columns: &[Column], table: &str) -> Str
     )
 }
 
+/// Finds the rows whose upsert has left an old value in an identity column; `None` if only the key has such columns.
+pub(super) fn stale_identities(target: &Target, columns: &[Column]) -> Option<String> {
+    let identities = columns
+        .iter()
+        .enumerate()
+        .filter(|(_, column)| column.is_identity && !target.key.contains(&column.name));
+    let (old, new): (Vec<_>, Vec<_>) = identities
+        .map(|(position, column)| (quote(&column.name), value((position, column))))
+        .unzip();
+
+    let keys = key_values(target, columns);
+    (!old.is_empty()).then(|| {
+        format!(
+            "SELECT FROM (SELECT DISTINCT ON ({keys}) * FROM {} ORDER BY {keys}, number DESC) AS last \
+             WHERE EXISTS (SELECT FROM {} WHERE ({}) = ({keys}) AND ({}) <> ({}))",
+            rows(columns, " WITH ORDINALITY"),
+            quote_table(&target.table),
+            key_names(target),
+            old.join(", "),
+            new.join(", ")
+        )
+    })
+}
+
 /// Returns the names of the key in the order of the columns.
 fn key_names(target: &Target) -> String {
     join(target.columns.iter().filter(|name| target.key.contains(name)).map(|name| quote(name)))

@@ -9,31 +9,55 @@ use super::transactions::Target;
 use postgres::error::SqlState;
 use postgres::types::Type;
 use tidegate_engine::checkpoint::Checksum;
+use tidegate_engine::error::Error;
 
 /// Each statement has a timeout, so none looks at the whole table.
 const STEP_ROWS: usize = 100_000;
 
+const IS_PARTITIONED: &str = "SELECT FROM pg_partitioned_table WHERE partrelid = to_regclass($1)";
+
+const ABANDONED: &str = "
+    SELECT tablename::text FROM pg_tables
+    WHERE schemaname = current_schema AND tableowner = current_user AND starts_with(tablename, $1) AND tablename <> $2";
+
 /// The keys that a reading has brought to one table.
 pub(super) struct SeenKeys<'a> {
     pub name: String,
+    /// The start of that name, which is the same for all readings of the table.
+    prefix: String,
     target: &'a Target,
 }
 
 impl<'a> SeenKeys<'a> {
     pub fn new(reading: u64, target: &'a Target) -> Self {
-        let id = Checksum::of(format!("{reading} {}", target.table).as_bytes());
-        SeenKeys { name: format!("tidegate_seen_{id}"), target }
+        let table = Checksum::of(target.table.as_bytes()).to_string();
+        let prefix = format!("tidegate_seen_{table:.16}_");
+        SeenKeys { name: format!("{prefix}{reading:x}"), prefix, target }
     }
 
     /// Creates their table in a transaction of its own, unless another subtask has.
     pub fn create(&self, session: &mut Session) -> Result<(), Failure> {
-        let SeenKeys { name, target } = self;
+        let SeenKeys { name, target, .. } = self;
         session.begin(&format!("SELECT pg_advisory_xact_lock(hashtext('{name}'))"))?;
 
         let found = format!("SELECT FROM pg_class WHERE relname = '{name}'");
         if session.client()?.query_typed(&found, &[])?.is_empty() {
             let (key, table) = (quote_all(&target.key), quote_table(&target.table));
-            session.client()?.batch_execute(&format!("CREATE TABLE {name} AS SELECT {key} FROM {table} WITH NO DATA; CREATE INDEX ON {name} ({key})"))?;
+            let create = format!(
+                "CREATE TABLE {name} AS SELECT {key} FROM {table} WITH NO DATA; CREATE INDEX ON {name} ({key})"
+            );
+            match session.client()?.batch_execute(&create) {
+                Err(error) if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) => {
+                    let cause = Failure::from(error).cause();
+                    let advice = "grant the user CREATE on that schema";
+                    return Err(Error::user(format_args!(
+                        "could not create a table for the keys of '{}': {cause}; {advice}",
+                        target.table
+                    ))
+                    .into());
+                }
+                created => created?,
+            }
         }
         Ok(session.client()?.batch_execute("COMMIT")?)
     }
@@ -54,7 +78,13 @@ impl<'a> SeenKeys<'a> {
 
     /// Deletes all other rows. A row that another subtask writes meanwhile moves, and so it stays.
     pub fn sweep(&self, session: &mut Session) -> Result<(), Failure> {
-        let table = quote_table(&self.target.table);
+        self.drop_abandoned(session)?;
+
+        // A table that inherits from this one is not a part of it, unlike a partition.
+        let name = quote_table(&self.target.table);
+        let is_partitioned =
+            session.client()?.execute_typed(IS_PARTITIONED, &[(&name, Type::TEXT)])? > 0;
+        let table = if is_partitioned { name } else { format!("ONLY {name}") };
         let equal: Vec<_> = self
             .target
             .key
@@ -87,6 +117,19 @@ impl<'a> SeenKeys<'a> {
                     .execute_typed(&delete, &[(&oid, Type::OID), (&places, Type::TEXT_ARRAY)])?;
             }
         }
+    }
+
+    /// Drops the keys of earlier jobs that have ended during a reading.
+    fn drop_abandoned(&self, session: &mut Session) -> Result<(), Failure> {
+        for row in session
+            .client()?
+            .query_typed(ABANDONED, &[(&self.prefix, Type::TEXT), (&self.name, Type::TEXT)])?
+        {
+            session
+                .client()?
+                .batch_execute(&format!("DROP TABLE IF EXISTS {}", quote(row.get(0))))?;
+        }
+        Ok(())
     }
 
     /// Drops their table, in a transaction of its own.

@@ -95,9 +95,11 @@ fn a_server_that_fails_at_the_same_place_each_time_is_an_outage() {
 
 /// Starts a relay that ends each connection at which the server sends these bytes. Returns its URL.
 fn cut_at(shop: &Shop, bytes: &'static [u8]) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url =
-        format!("postgres://postgres@{}/postgres?sslmode=disable", listener.local_addr().unwrap());
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
+    let url = format!(
+        "postgres://postgres@{}/postgres?sslmode=disable",
+        listener.local_addr().expect("it is bound")
+    );
     let address = format!("127.0.0.1:{}", shop.read("port").trim());
 
     let relay = move |mut from: TcpStream, mut to: TcpStream| {
@@ -110,10 +112,11 @@ fn cut_at(shop: &Shop, bytes: &'static [u8]) -> String {
     };
     thread::spawn(move || {
         for client in listener.incoming().flatten() {
-            let server = TcpStream::connect(&address).unwrap();
-            for (from, to) in
-                [(client.try_clone().unwrap(), server.try_clone().unwrap()), (server, client)]
-            {
+            let server = TcpStream::connect(&address).expect("the server runs");
+            for (from, to) in [
+                (client.try_clone().expect("it is open"), server.try_clone().expect("it is open")),
+                (server, client),
+            ] {
                 thread::spawn(move || relay(from, to));
             }
         }

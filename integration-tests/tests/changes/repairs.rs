@@ -1,4 +1,4 @@
-//! Whatever is done to a table, its copy becomes equal, or the job says why not. Each test follows the advice.
+//! A copy becomes equal after any event in its table, or the job says why not. Each test follows the advice.
 
 use integration_tests::processes::Running;
 use integration_tests::shop::{ITEMS, Shop};
@@ -130,6 +130,7 @@ fn values_that_change_outside_of_the_log_are_read_again() {
     for statements in [
         "ALTER TABLE t ADD note mood DEFAULT 'glad'",
         "ALTER TYPE mood RENAME VALUE 'glad' TO 'happy'",
+        "ALTER TYPE mood ADD VALUE 'typo'; COMMIT; UPDATE t SET note = 'typo' WHERE id = 1; ALTER TYPE mood RENAME VALUE 'typo' TO 'sad'",
         "ALTER TABLE t ALTER n TYPE bigint USING n * 100",
         "ALTER TABLE t ALTER n TYPE amount; UPDATE t SET n = 1; ALTER TABLE t ALTER n TYPE bigint; DROP DOMAIN amount",
         "DELETE FROM t WHERE id = 4; ALTER TABLE t RENAME id TO key; UPDATE t SET n = 2; ALTER TABLE t RENAME key TO id",
@@ -169,6 +170,9 @@ fn harmless_changes_stop_no_job_and_repeat_no_row() {
     drop(job);
     shop.catch_up(&mut shop.start("any --table=t"));
     assert_eq!(shop.read("stdout"), "");
+
+    shop.sql("GRANT SELECT (id, n, note) ON t TO PUBLIC");
+    shop.await_confirmation(&mut shop.start("any --table=t"));
 }
 
 #[test]
@@ -189,8 +193,13 @@ fn partitions_come_and_go() {
     shop.sql("ALTER TABLE t ATTACH PARTITION t1 DEFAULT");
     mirror(&shop, "");
 
+    let brief = "CREATE TABLE t3 PARTITION OF t FOR VALUES FROM (30) TO (40); INSERT INTO t VALUES (30); DROP TABLE t3";
+    needs_owner(&shop, brief, "'t3' of 't' was dropped");
+
     shop.sql("DROP TABLE t1");
     shop.assert_fails(start(&shop, ""), &[".keep_dropped_partitions()"]);
+    shop.catch_up(&mut start(&shop, "--owns --keep-partitions"));
+    shop.forget_job();
     shop.catch_up(&mut start(&shop, "--owns --keep-partitions"));
     assert_eq!(shop.sql("SELECT count(*) FROM t_copy"), "11");
 }
@@ -218,7 +227,7 @@ fn changes_that_a_publication_has_left_out_are_a_gap() {
         (
             "TABLE root ATTACH PARTITION t DEFAULT",
             "TABLE root DETACH PARTITION t",
-            "was a partition",
+            "been a partition",
         ),
     ] {
         needs_owner(

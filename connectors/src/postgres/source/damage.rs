@@ -132,11 +132,14 @@ impl Comparison<'_> {
                 new.version != old.version && new.version.content == old.version.content
             })
         };
-        if old.columns.iter().all(is_touched) && !self.is_rewritten() {
+        if old.writer != new.writer && old.columns.iter().all(is_touched) && !self.is_rewritten() {
             self.add(
                 Kind::Gap,
-                old.columns.len() > 1,
-                format!("the table '{}' was a partition of another one for a while", table.name),
+                old.columns.len() > 1 && new.may_have_root,
+                format!(
+                    "the table '{}' may have been a partition of another one for a while",
+                    table.name
+                ),
             );
         }
     }
@@ -214,6 +217,14 @@ impl Comparison<'_> {
 
         for (oid, part) in &new.parts {
             let is_new = old.parts.get(oid).is_none_or(|old| old.attached_by != part.attached_by);
+            // A table begins with the file of its own id.
+            if is_new && part.file != *oid {
+                self.add(
+                    Kind::Partition,
+                    false,
+                    describe(&part.name, "truncated or rewritten before the job saw it"),
+                );
+            }
             if is_new && ask(session, HAS_BROUGHT_ROWS, *oid)? {
                 self.add(Kind::Values, false, describe(&part.name, "attached with rows"));
             }

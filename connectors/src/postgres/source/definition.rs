@@ -32,7 +32,9 @@ const PUBLICATION: &str = "
     SELECT p.xmin::text::oid, hashtext(to_jsonb(p)::text), pubtruncate, to_regclass('pg_catalog.pg_publication_namespace') IS NOT NULL,
         (SELECT count(*) FROM pg_attribute WHERE attrelid = to_regclass($1) AND attisdropped),
         ARRAY(SELECT relid::oid FROM pg_partition_ancestors(to_regclass($1)) WHERE pubviaroot AND relid <> to_regclass($1)
-              AND (puballtables OR relid IN (SELECT prrelid FROM pg_publication_rel WHERE prpubid = p.oid)))
+              AND (puballtables OR relid IN (SELECT prrelid FROM pg_publication_rel WHERE prpubid = p.oid))),
+        (SELECT xmin::text::oid FROM pg_class WHERE oid = to_regclass($1)),
+        pubviaroot AND EXISTS (SELECT FROM pg_partitioned_table WHERE partrelid <> to_regclass($1))
     FROM pg_publication p WHERE pubname = $2";
 
 /// The entry for the table's schema, and the table's ancestors in published schemas. Version 14 has no such entries.
@@ -58,6 +60,10 @@ pub(super) struct Definition {
     /// The columns that the job needs, by their numbers.
     pub columns: BTreeMap<i16, NeededColumn>,
     pub dropped_columns: i64,
+    /// The transaction that has last altered the table itself.
+    pub writer: Option<u32>,
+    /// `false` if there is no table under whose name the publication could send its changes.
+    pub may_have_root: bool,
     /// The partitions with rows, or else the table itself, by their ids.
     pub parts: BTreeMap<u32, Part>,
     pub publication: Version,
@@ -86,6 +92,15 @@ pub(super) struct NeededColumn {
     pub version: Version,
     /// The values of the enums in its type, by their ids.
     pub labels: BTreeMap<u32, String>,
+}
+
+impl NeededColumn {
+    /// Returns `true` for a value that its enum doesn't have. Arrays and composite values are not looked into.
+    pub fn lacks_label(&self, value: &[u8]) -> bool {
+        !matches!(value, [b'{' | b'(' | b'[', ..])
+            && !self.labels.is_empty()
+            && self.labels.values().all(|label| label.as_bytes() != value)
+    }
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -138,6 +153,8 @@ impl Definition {
             definition.logs_truncation = row.try_get(2)?;
             definition.dropped_columns = row.try_get(4)?;
             definition.route = row.try_get(5)?;
+            definition.writer = row.try_get(6)?;
+            definition.may_have_root = row.try_get(7)?;
             if row.try_get(3)? {
                 definition
                     .route

@@ -36,6 +36,7 @@ const CONFIRM_INTERVAL: Duration = Duration::from_millis(250);
 /// The server answers each report of the position, so a log that is silent for longer has a fault.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 const MIN_SILENCE: Duration = Duration::from_secs(5);
+const MAX_SILENCE: Duration = Duration::from_secs(3600);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// The time for which the job waits for a slot that somebody else has.
 const IN_USE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -268,6 +269,10 @@ impl Feed {
         let config = self.config.clone().with_start_lsn(lsn);
         let mut client =
             log_in(self.database.server.clone(), config, self.tries as usize, relays).await?;
+        // While the server skips the changes of other tables, it answers only after half of this time.
+        client
+            .simple_query(&format!("SET wal_sender_timeout = {}", self.patience().as_millis()))
+            .await?;
         self.end_at_login = client.identify_system().await?.xlogpos.0;
 
         let mut slot = Slot { client: &mut client, name: &self.database.settings.slot };
@@ -276,8 +281,13 @@ impl Feed {
         Ok((client, history, confirmed))
     }
 
+    /// Returns the time after which a silent log counts as lost.
+    fn patience(&self) -> Duration {
+        (self.database.settings.timeout / 2).clamp(MIN_SILENCE, MAX_SILENCE)
+    }
+
     async fn forward(&mut self, mut client: ReplicationClient) -> Result<Infallible, Trouble> {
-        let patience = MIN_SILENCE.max(self.database.settings.timeout / 2);
+        let patience = self.patience();
         let mut silence = Duration::ZERO;
 
         while silence < patience {

@@ -62,6 +62,8 @@ pub(super) struct Follower<R> {
     /// The latest columns of each table, by its id in the database.
     relations: BTreeMap<u32, Rc<Relation>>,
     domains: Domains,
+    /// The id and the name of a table that the log has just described, and that the job doesn't follow.
+    described: Option<(u32, String)>,
     transaction: Transaction,
     snapshot: Option<Snapshot>,
     /// A table, and its rows that precede the next event of the log.
@@ -84,6 +86,7 @@ impl<R> Follower<R> {
             repair,
             watch: Watch::new(context),
             domains: Domains::default(),
+            described: None,
             bad,
             origin: context.origin(),
             emitted: 0,
@@ -231,12 +234,20 @@ impl<R> Follower<R> {
             _ => return Ok(true),
         };
 
+        let [old, new] = [old, new].map(|version| version.map(|tuple| &tuple.columns[..]));
+        let relation = self.relations.get(oid).cloned();
+        if let Some(relation) = &relation
+            && !self.check_traces(relation, new.unwrap_or_default())?
+        {
+            return Ok(false);
+        }
+        self.described = None;
+
         // Changes of other tables count too, because the next version of the job may follow other ones.
         if self.count_change()
-            && let Some(relation) = self.relations.get(oid).cloned()
+            && let Some(relation) = relation
         {
             let has_key = relation.identifies_rows || matches!(message, Message::Insert { .. });
-            let [old, new] = [old, new].map(|version| version.map(|tuple| &tuple.columns[..]));
             match relation.shape.as_ref().filter(|_| has_key) {
                 Some(shape) => self.emit_change(&relation, shape, old, new, out)?,
                 None => self.skip_keyless_change(relation.table)?,

@@ -23,7 +23,7 @@ pub(super) struct Look {
     /// One for each table.
     pub definitions: Vec<Definition>,
     pub damages: Vec<Vec<Damage>>,
-    /// A position after all that it has seen; 0 if nothing has changed.
+    /// A position after all that it has seen; 0 if nothing has changed, and nobody has asked for this look.
     pub lsn: u64,
 }
 

@@ -231,9 +231,17 @@ impl<R> PostgresReader<R> {
             )));
         }
 
-        let stale_sink =
-            if position.is_new_job { repair.readings.start_from_scratch(position) } else { None };
-        feed::start(database, Start { position: position.clone(), stale_sink }, self.outlet.clone())
+        let mut refusal_without_slot = None;
+        if position.is_new_job {
+            refusal_without_slot = repair.start_from_scratch(position);
+        } else {
+            repair.check_new_tables(position);
+        }
+        feed::start(
+            database,
+            Start { position: position.clone(), refusal_without_slot },
+            self.outlet.clone(),
+        )
     }
 }
 

@@ -1,8 +1,7 @@
 //! Takes the tables that must be read again through the stages of a reading, one reading at a time.
 
 use super::position::{Position, Purpose, Reading, Stage};
-use super::receivers::{Receivers, Tables, replaces_leftovers};
-use crate::kit::advice::OWNS_TABLE;
+use super::receivers::{Receivers, Tables};
 use std::time::{Duration, Instant};
 use tidegate_engine::checkpoint::CheckpointId;
 use tidegate_engine::checkpoint::marks::Step;
@@ -51,31 +50,6 @@ impl Readings {
             committed: 0,
         });
         Readings { receivers, sender, sent: None, flushes }
-    }
-
-    /// Deals with the rows that the tables of a job from scratch already have. Returns a sink that keeps those of an earlier job.
-    pub fn start_from_scratch(&self, position: &mut Position) -> Option<String> {
-        let mut stale_sink = None;
-        for (sink, mirror) in self.receivers.mirrors().filter(|(_, mirror)| mirror.has_rows) {
-            if replaces_leftovers(sink) {
-                position.reading =
-                    Some(Reading::new(Purpose::Leftovers, self.receivers.tables.clone()));
-                continue;
-            }
-
-            let advice = if sink.has_other_sources {
-                "empty it".to_owned()
-            } else {
-                format!("set {OWNS_TABLE}")
-            };
-            tracing::warn!(
-                "the table of the sink '{}' has rows, and keeps those that the source lacks; for an equal copy, {advice} and start from scratch",
-                sink.name
-            );
-            stale_sink = stale_sink
-                .or((mirror.has_markers && !sink.has_other_sources).then(|| sink.name.clone()));
-        }
-        stale_sink
     }
 
     pub fn completed(&mut self, checkpoint: CheckpointId) {

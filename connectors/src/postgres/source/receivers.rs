@@ -48,7 +48,7 @@ impl Receivers {
         ways.filter(|(_, way)| way.table.as_ref().is_none_or(|table| tables.contains(table)))
     }
 
-    fn tables_of(&self, receiver: &Receiver) -> Tables {
+    pub fn tables_of(&self, receiver: &Receiver) -> Tables {
         let named: Option<Tables> = receiver.ways.iter().map(|way| way.table.clone()).collect();
         named.unwrap_or_else(|| self.tables.clone())
     }

@@ -35,6 +35,8 @@ pub(super) struct Relation {
     pub identifies_rows: bool,
     /// `true` if a column that the job needs is missing, or has another type than today.
     pub is_outdated: bool,
+    /// The position in the log and the number of each needed column with enums.
+    pub enums: Vec<(usize, i16)>,
 }
 
 /// The description of a table in the log, beside today's.
@@ -91,6 +93,7 @@ impl Logged<'_> {
 
         Relation {
             table,
+            enums: Vec::new(),
             shape: Shape::new(names.iter().copied().zip(types), &self.table.key, row_type, kinds)
                 .ok(),
             identifies_rows: self

@@ -4,9 +4,9 @@ use super::Settings;
 use super::damage::{Damage, Kind};
 use super::position::{Position, Purpose, Reading, TablePosition};
 use super::readings::Readings;
-use super::receivers::Tables;
+use super::receivers::{Tables, replaces_leftovers};
 use super::start::abandon_reading;
-use crate::kit::advice::{KEEP_PARTITIONS, READ_AGAIN, RESTART_SNAPSHOT, SET_ON_ERROR};
+use crate::kit::advice::{KEEP_PARTITIONS, OWNS_TABLE, READ_AGAIN, RESTART_SNAPSHOT, SET_ON_ERROR};
 use crate::kit::dead_letters::OnError;
 use std::sync::Arc;
 use tidegate_engine::copies::Ownership;
@@ -78,18 +78,65 @@ impl Repair {
         Ok(true)
     }
 
-    /// Returns the reason why the job doesn't delete what these tables lack by itself.
-    fn against_sweeping(&self, tables: Tables) -> Option<String> {
+    /// Returns `true` if the job keeps the rows that vanish without a deletion.
+    fn is_archive(&self) -> bool {
         let receivers = &self.readings.receivers;
         let is_declared =
             receivers.mirrors().any(|(_, mirror)| mirror.ownership == Some(Ownership::Declared));
-        let is_archive = match self.on_error {
+        let skips_truncation = match self.on_error {
             OnError::Fail => false,
             OnError::Skip => true,
             OnError::DeadLetter(_) => !is_declared,
         };
+        skips_truncation || self.settings.keeps_partitions
+    }
 
-        if is_archive || self.settings.keeps_partitions {
+    /// Deals with the rows that the tables of a job from scratch already have. Returns the refusal for the case that its slot is gone.
+    pub fn start_from_scratch(&self, position: &mut Position) -> Option<String> {
+        let receivers = &self.readings.receivers;
+        let mut refusal = None;
+        for (sink, mirror) in receivers.mirrors().filter(|(_, mirror)| mirror.has_rows) {
+            if replaces_leftovers(sink) && !self.is_archive() {
+                position.reading = Some(Reading::new(Purpose::Leftovers, receivers.tables.clone()));
+                continue;
+            }
+
+            let name = &sink.name;
+            let advice = if sink.has_other_sources || self.is_archive() {
+                "empty that table".to_owned()
+            } else {
+                format!("empty that table or set {OWNS_TABLE} on the sink")
+            };
+            tracing::warn!(
+                "the table of the sink '{name}' has rows, and keeps those that the source lacks; for an equal copy, {advice}, and start from scratch"
+            );
+            if mirror.has_markers && !self.settings.keeps_partitions {
+                refusal = Some(format!(
+                    "the table of the sink '{name}' has rows of an earlier job, and no slot tells which were deleted since; {advice}, or set \
+                     {RESTART_SNAPSHOT} on the source to keep them"
+                ));
+            }
+        }
+        refusal
+    }
+
+    /// Warns if an upgrade adds a table whose own copy has rows.
+    pub fn check_new_tables(&self, position: &Position) {
+        let is_new = |name: &String| position.tables.iter().all(|table| table.name != *name);
+        for (sink, _) in self.readings.receivers.mirrors().filter(|(_, mirror)| mirror.has_rows) {
+            if self.readings.receivers.tables_of(sink).iter().all(is_new) {
+                tracing::warn!(
+                    "the table of the sink '{}' has rows, and keeps those that its new source lacks; to delete them, raise {READ_AGAIN} later",
+                    sink.name
+                );
+            }
+        }
+    }
+
+    /// Returns the reason why the job doesn't delete what these tables lack by itself.
+    fn against_sweeping(&self, tables: Tables) -> Option<String> {
+        let receivers = &self.readings.receivers;
+        if self.is_archive() {
             return Some(
                 "the options of the source make it keep rows that vanish without a deletion"
                     .to_owned(),
@@ -202,6 +249,9 @@ impl Repair {
         }
 
         let advice = match kind {
+            Kind::Truncation if self.is_archive() => {
+                format!("{request}; to keep the rows, {SET_ON_ERROR}")
+            }
             Kind::Truncation => format!("to keep the rows, {SET_ON_ERROR}"),
             Kind::Partition => format!("to keep the rows, set {KEEP_PARTITIONS} on the source"),
             _ => format!(

@@ -5,7 +5,7 @@ use super::catalog::Catalog;
 use super::look::{Look, present_position};
 use super::position::{Position, Purpose, Stage, TablePosition};
 use super::publication::publish;
-use crate::kit::advice::{OWNS_TABLE, READ_ALL_AGAIN, RESTART_SNAPSHOT};
+use crate::kit::advice::{READ_ALL_AGAIN, RESTART_SNAPSHOT};
 use crate::postgres::connection::Session;
 use crate::postgres::failure::Failure;
 use tidegate_engine::error::Error;
@@ -17,8 +17,8 @@ const HAS_LOST_SLOT: &str = "
 #[derive(Clone)]
 pub(super) struct Start {
     pub position: Position,
-    /// For a job from scratch: a sink whose table has rows of an earlier job, which this one may not delete.
-    pub stale_sink: Option<String>,
+    /// For a job from scratch whose target has rows of an earlier job, which this one may not delete.
+    pub refusal_without_slot: Option<String>,
 }
 
 impl Start {
@@ -62,16 +62,13 @@ impl Start {
             }
         }
 
-        if let Some(sink) = self.stale_sink.as_ref().filter(|_| !settings.may_restart_snapshot)
+        if let Some(reason) =
+            self.refusal_without_slot.as_ref().filter(|_| !settings.may_restart_snapshot)
             && session
                 .client()?
                 .query_opt(HAS_LOST_SLOT, &[&settings.publication(), &settings.slot])?
                 .is_some()
         {
-            let reason = format!(
-                "the table of the sink '{sink}' has rows of an earlier job, and no slot tells which were deleted since; empty that \
-                 table, set {OWNS_TABLE} on the sink to delete those, or set {RESTART_SNAPSHOT} on the source to keep them"
-            );
             return Err(settings.refuse(reason).into());
         }
         Ok(())

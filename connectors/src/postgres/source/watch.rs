@@ -4,7 +4,7 @@ use super::Settings;
 use super::catalog::Catalog;
 use super::database::Database;
 use super::feed::Outlet;
-use super::look::Look;
+use super::look::{Look, present_position};
 use super::position::TablePosition;
 use super::server::check_server;
 use crate::postgres::connection::Session;
@@ -137,18 +137,20 @@ fn look_when_up(
     let mut next_warning = began + WARNING_INTERVAL;
     loop {
         let known = known.clone();
-        let is_patient = !is_asked.load(Relaxed) || began.elapsed() < database.settings.timeout;
-        let failure =
-            match database.run_once(move |session, settings| look(session, settings, &known)) {
-                Err(failure)
-                    if is_patient
-                        && (failure.is_outage() || failure.is_conflict())
-                        && !matches!(failure, Failure::NoAnswer(_)) =>
-                {
-                    failure
-                }
-                result => return result.map_err(|failure| database.explain(failure)),
-            };
+        let is_asked = is_asked.load(Relaxed);
+        let is_patient = !is_asked || began.elapsed() < database.settings.timeout;
+        let failure = match database
+            .run_once(move |session, settings| look(session, settings, &known, is_asked))
+        {
+            Err(failure)
+                if is_patient
+                    && (failure.is_outage() || failure.is_conflict())
+                    && !matches!(failure, Failure::NoAnswer(_)) =>
+            {
+                failure
+            }
+            result => return result.map_err(|failure| database.explain(failure)),
+        };
 
         if let Failure::Database(error) = &failure
             && error.code() == Some(&SqlState::CANNOT_CONNECT_NOW)
@@ -171,10 +173,14 @@ fn look(
     session: &mut Session,
     settings: &Settings,
     known: &Known,
+    needs_position: bool,
 ) -> Result<(Look, Sizes), Failure> {
     // A reload of its configuration can make the job a synchronous standby.
     check_server(session, settings)?;
-    let look = Look::take(session, settings, &known.catalog, &known.tables)?;
+    let mut look = Look::take(session, settings, &known.catalog, &known.tables)?;
+    if needs_position {
+        look.lsn = present_position(session)?;
+    }
 
     // A new partition doesn't inherit the replica identity.
     for ((old, new), (_, row_type)) in

@@ -8,7 +8,7 @@ use crate::postgres::source::position::Stage;
 use crate::postgres::source::relation::{Logged, Relation};
 use crate::postgres::source::repair::Outcome;
 use crate::postgres::source::start::abandon_reading;
-use pg_walstream::ColumnInfo;
+use pg_walstream::{ColumnData, ColumnInfo};
 use tidegate_engine::error::Result;
 
 impl<R> Follower<R> {
@@ -53,7 +53,7 @@ impl<R> Follower<R> {
 
     /// Notes the columns of a table. Returns `false` if only a newer look can tell what has happened to them.
     pub(super) fn describe(&mut self, oid: u32, name: &str, columns: &[ColumnInfo]) -> bool {
-        let Some(Look { catalog, visibility, .. }) = &self.look else { return true };
+        let Some(Look { catalog, visibility, definitions, .. }) = &self.look else { return true };
         let number = catalog.number_of(oid);
         let logged = number.map(|number| Logged { columns, table: &catalog.tables[number] });
 
@@ -66,17 +66,68 @@ impl<R> Follower<R> {
             self.watch.ask();
             return false;
         }
+        self.described = number.is_none().then(|| (oid, name.to_owned()));
         let Some((number, logged)) = number.zip(logged) else { return true };
 
         let names =
             logged.names(self.transaction.place.lsn > self.position.tables[number].stable_since);
         let row_type = &self.database.settings.tables[number].1;
-        let relation = logged.relation(number, &names, row_type, &catalog.kinds, &self.domains);
+        let mut relation = logged.relation(number, &names, row_type, &catalog.kinds, &self.domains);
+        for (id, column) in
+            definitions[number].columns.iter().filter(|(_, column)| !column.labels.is_empty())
+        {
+            relation
+                .enums
+                .extend(names.iter().position(|name| *name == column.name).zip(Some(*id)));
+        }
+
         if relation.is_outdated && !self.is_old(number) {
             self.repair.refresh_values(&mut self.position.tables[number]);
         }
         self.relations.insert(oid, relation.into());
         true
+    }
+
+    /// Notices partitions and values of enums that have come and gone between two looks. Returns `false` if it needs a newer one.
+    pub(super) fn check_traces(&mut self, relation: &Relation, row: &[ColumnData]) -> Result<bool> {
+        let table = relation.table;
+        let Some(look) = self.look.as_ref().filter(|_| !self.is_old(table)) else {
+            return Ok(true);
+        };
+        let definition = &look.definitions[table];
+
+        // The log describes a partition before its first change, which has the id of the root.
+        let partition = self.described.as_ref().filter(|(oid, _)| {
+            look.catalog.tables[table].is_partitioned && !definition.parts.contains_key(oid)
+        });
+        let has_unknown_label = relation.enums.iter().any(|(position, id)| {
+            let value = row.get(*position).filter(|value| value.is_text());
+            value
+                .zip(definition.columns.get(id))
+                .is_some_and(|(value, column)| column.lacks_label(value.as_bytes()))
+        });
+        if partition.is_none() && !has_unknown_label {
+            return Ok(true);
+        }
+        if !look.visibility.sees(self.transaction.id) || partition.is_some() && look.lsn == 0 {
+            self.watch.ask();
+            return Ok(false);
+        }
+
+        if let Some((_, name)) = partition {
+            let reason = format!(
+                "the partition '{name}' of '{}' was dropped or detached",
+                self.position.tables[table].name
+            );
+            self.report(
+                table,
+                &Damage { kind: Kind::Partition, is_certain: true, reason },
+                look.lsn,
+            )?;
+        } else {
+            self.repair.refresh_values(&mut self.position.tables[table]);
+        }
+        Ok(true)
     }
 
     /// Follows a truncation. Returns `false` if it has to wait for the marks of an earlier reading.
@@ -85,6 +136,7 @@ impl<R> Follower<R> {
             return Ok(false);
         }
 
+        self.described = None;
         let followed = oids.iter().filter_map(|oid| Some(self.relations.get(oid)?.table));
         let tables: Vec<_> = followed.filter(|table| !self.is_old(*table)).collect();
         let names = tables.iter().map(|table| self.position.tables[*table].name.clone()).collect();
