@@ -27,9 +27,9 @@ pub(super) fn for_library(manifest: &[u8]) -> Option<Vec<u8>> {
     let mut avro = container.get(AVRO_SCHEMA)?;
     let mut fields = container.get(PARTITION_FIELDS)?;
 
-    // The library finds values by these names, and would take all others for null.
+    // The library finds values by these names, and refuses some that columns have too.
     for (stored, field) in partition_of(&mut avro)?.iter_mut().zip(fields.as_array_mut()?) {
-        field["name"] = avro_name(field["name"].as_str()?).into();
+        field["name"] = format!("_partition_{}", avro_name(field["name"].as_str()?)).into();
         *stored.get_mut("name")? = field["name"].clone();
         if let Some(Value::Object(value_type)) = stored.pointer_mut("/type/1") {
             value_type.retain(|key, value| key != "logicalType" || value != "uuid");
@@ -51,6 +51,10 @@ pub(super) fn for_table(manifest: &[u8], schema: &Value, fields: &Value) -> Opti
     for (stored, field) in partition_of(&mut avro)?.iter_mut().zip(fields.as_array()?) {
         if stored["name"] != field["name"] {
             stored["iceberg-field-name"] = field["name"].clone();
+        }
+        // Java refuses two types with the same name, which the library gives to equal decimals.
+        if let Some(Value::String(name)) = stored.pointer_mut("/type/1/name") {
+            *name += &format!("_{}", field["field-id"]);
         }
         if uuids.contains(&field["source-id"].as_i64()?) && stored["type"][1]["type"] == "fixed" {
             stored["type"][1]["logicalType"] = "uuid".into();

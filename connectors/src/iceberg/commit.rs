@@ -174,7 +174,7 @@ impl TableTarget {
     ) -> Result<Option<History>> {
         let Some(marker) = self.marker(bundles.run, table)? else { return Ok(None) };
         let on_loss = if self.exchange.has_upserts { OnLoss::Fail } else { OnLoss::Warn };
-        on_loss.check(table, bundles.run, &marker)?;
+        on_loss.check(&mut self.catalog, table, bundles.run, &marker)?;
 
         if let Some(outdated) = proposal.take_if(|proposal| proposal.base != table.version()) {
             bundles.lost_tries += 1;

@@ -22,6 +22,7 @@ use tidegate_engine::metrics::Counter;
 
 /// The size of the files that a merge aims at, unless the table asks for smaller ones.
 const TARGET_BYTES: u64 = 128 << 20;
+const MIN_TARGET_BYTES: u64 = 1 << 20;
 /// A request costs as much as reading these bytes, so no file counts as smaller.
 const MIN_BYTES: u64 = 128 << 10;
 const MIN_MERGED_FILES: usize = 3;
@@ -123,7 +124,7 @@ impl Compactor {
         let target = table
             .property("write.target-file-size-bytes")
             .unwrap_or(TARGET_BYTES)
-            .min(TARGET_BYTES);
+            .clamp(MIN_TARGET_BYTES, TARGET_BYTES);
         let layout = Layout::of(table)?;
         candidates.retain(|candidate| {
             layout.unwritable.is_empty() && !self.unreadable.contains(&candidate.file.url)
@@ -135,13 +136,28 @@ impl Compactor {
         let mut replaced = Vec::new();
 
         let mut groups = plan(candidates, target);
-        while let Some(group) = groups.pop().filter(|_| budget > 0) {
-            budget = budget.saturating_sub(bytes_of(&group));
+        while let Some(mut group) = groups.pop().filter(|_| budget > 0) {
             match self.rewrite(table, &layout, &group) {
                 Ok(file) => {
+                    budget = budget.saturating_sub(bytes_of(&group));
                     file.into_iter()
                         .for_each(|file| snapshot.add_own(group[0].file.partition.0, file));
                     replaced.extend(group.iter().map(|candidate| candidate.file.url.clone()));
+                }
+                Err(error)
+                    if let Some(position) = group
+                        .iter()
+                        .position(|candidate| self.unreadable.contains(&candidate.file.url)) =>
+                {
+                    let url = &group.remove(position).file.url;
+                    if self.unreadable.len() == 1 {
+                        tracing::warn!(
+                            "compactions of the table {} leave out files such as {url}: {error}",
+                            table.name
+                        );
+                    }
+                    budget = budget.saturating_sub(MIN_BYTES);
+                    groups.extend((group.len() > 1).then_some(group));
                 }
                 // The commit is right without it, and must not wait for a timeout of each group.
                 Err(error) => {

@@ -101,20 +101,15 @@ impl LocalFile {
         schema: &SchemaRef,
         batches: impl Iterator<Item = Result<RecordBatch>>,
     ) -> Result<Self> {
-        Self::try_encode(schema, batches).map_err(|error| {
+        let failed = |error| {
             explained(
                 format_args!("could not write a file in {}", std::env::temp_dir().display()),
                 &error,
             )
-        })
-    }
+        };
 
-    fn try_encode(
-        schema: &SchemaRef,
-        batches: impl Iterator<Item = Result<RecordBatch>>,
-    ) -> Result<Self> {
         // The library needs a path. A file with a name would stay behind after a kill.
-        let file = tempfile::tempfile().map_err(Error::external)?;
+        let file = tempfile::tempfile().map_err(Error::external).map_err(failed)?;
         let output = FileIO::new_with_fs()
             .new_output(format!("/proc/self/fd/{}", file.as_raw_fd()))
             .map_err(Error::internal)?;
@@ -123,13 +118,16 @@ impl LocalFile {
         let properties =
             writer_properties().into_builder().set_statistics_truncate_length(None).build();
         let mut writer =
-            complete(ParquetWriterBuilder::new(properties, schema.clone()).build(output))?;
+            complete(ParquetWriterBuilder::new(properties, schema.clone()).build(output))
+                .map_err(failed)?;
         for batch in batches {
-            complete(writer.write(&batch?))?;
+            complete(writer.write(&batch?)).map_err(failed)?;
         }
 
-        let description =
-            complete(writer.close())?.pop().ok_or_else(|| Error::internal("it has no rows"))?;
+        let description = complete(writer.close())
+            .map_err(failed)?
+            .pop()
+            .ok_or_else(|| Error::internal("it has no rows"))?;
         Ok(LocalFile { file, description, folder: String::new(), origin: Origin::Bundle })
     }
 

@@ -16,13 +16,15 @@ use tidegate_engine::sync::Mutex;
 pub(super) const EXPIRES: &str = "tidegate.expire-snapshots";
 
 const DEFAULT_MAX_AGE_MILLIS: i64 = 5 * 24 * 3_600_000;
+/// For new tables. With a snapshot each minute, five days would exceed the 5 MB that some catalogs allow.
+pub(super) const NEW_MAX_AGE_MILLIS: i64 = 3 * 24 * 3_600_000;
 
 /// Expiry is a commit of its own, so it waits until one in so many snapshots is due.
 const DUE_SHARE: usize = 25;
 /// Bounds the time of one round.
 const MAX_EXPIRED: usize = 200;
 /// With more snapshots to compare, the files are left to the removal of orphans.
-const MAX_WITNESSES: usize = 1000;
+const MAX_WITNESSES: usize = 10_000;
 
 /// Expires the snapshots of `history` that are due, and returns their number.
 pub(super) fn expire(catalog: &mut Catalog, table: &Table, history: &History) -> Result<usize> {
@@ -51,6 +53,11 @@ pub(super) fn expire(catalog: &mut Catalog, table: &Table, history: &History) ->
     let witnesses = witnesses(history, &expired, &kept);
     if witnesses.len() <= MAX_WITNESSES {
         delete_files(table, &expired, &witnesses)?;
+    } else {
+        tracing::warn!(
+            "the files of expired snapshots stay in the table {}, as too many others may share them; remove its orphans",
+            table.name
+        );
     }
     Ok(expired.len())
 }
@@ -107,13 +114,17 @@ fn rule<T: std::str::FromStr>(history: &History, name: &str, default: T) -> Opti
 /// Returns kept snapshots that together have each file that any kept one shares with an expired one.
 fn witnesses<'a>(before: &History, expired: &[&Snapshot], kept: &'a History) -> Vec<&'a Snapshot> {
     let main: HashSet<_> = before.main_branch().map(|snapshot| snapshot.snapshot_id).collect();
-    let mut inner: Vec<_> =
-        kept.main_branch().skip(1).map(|snapshot| snapshot.snapshot_id).collect();
+    let mut inner: Vec<_> = kept.main_branch().skip(1).collect();
     inner.pop();
+    // Another engine may add an old file again.
+    let inner = inner
+        .into_iter()
+        .filter(|snapshot| snapshot.summary.tidegate.is_some())
+        .map(|snapshot| snapshot.snapshot_id);
 
     // The files of an ancestor reach the main branch only through its oldest snapshot. Others may be picked into it anywhere.
     let are_ancestors = expired.iter().all(|snapshot| main.contains(&snapshot.snapshot_id));
-    let needless: HashSet<_> = inner.into_iter().filter(|_| are_ancestors).collect();
+    let needless: HashSet<_> = inner.filter(|_| are_ancestors).collect();
     kept.snapshots.iter().filter(|snapshot| !needless.contains(&snapshot.snapshot_id)).collect()
 }
 

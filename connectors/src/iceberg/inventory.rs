@@ -34,7 +34,7 @@ pub(super) struct Inventory {
     pub data: Vec<Listed>,
     /// The files with deleted positions of one data file, by the URL of that.
     pub own_deletes: HashMap<String, Vec<Listed>>,
-    /// Those with positions of several data files, from other engines and earlier versions.
+    /// The files with positions of several data files, from other engines and earlier versions.
     pub shared_deletes: Vec<Listed>,
     /// The newest sequence number of the deletes that the sink can't read, such as those by value.
     pub last_unread_delete: Option<i64>,

@@ -46,7 +46,8 @@ pub(super) struct Reading {
     pub id: u64,
     /// The sequence number of its first snapshot.
     pub since: i64,
-    is_over: bool,
+    /// That of its sweep, or of the snapshot that has given it up.
+    end: Option<i64>,
 }
 
 /// The latest readings of a job.
@@ -62,21 +63,30 @@ impl Readings {
     pub fn note(&mut self, (step, id): (Step, u64), sequence: i64) -> Option<Reading> {
         if !self.0.iter().any(|known| known.id == id) {
             self.0.truncate(REMEMBERED_READINGS - 1);
-            self.0.insert(0, Reading { id, since: sequence, is_over: false });
+            self.0.insert(0, Reading { id, since: sequence, end: None });
         }
 
-        let reading = self.0.iter_mut().find(|known| known.id == id && !known.is_over)?;
-        reading.is_over = step != Step::Begin;
+        let reading = self.0.iter_mut().find(|known| known.id == id && known.end.is_none())?;
+        reading.end = (step != Step::Begin).then_some(sequence);
         let swept = (step == Step::Sweep).then_some(*reading)?;
 
         // Earlier readings were given up.
-        self.0.iter_mut().for_each(|reading| reading.is_over = true);
+        self.0.iter_mut().for_each(|reading| reading.end = reading.end.or(Some(sequence)));
         Some(swept)
+    }
+
+    /// Undoes all that has happened after the snapshot with this sequence number.
+    pub fn rolled_back_to(mut self, sequence: i64) -> Self {
+        self.0.retain(|reading| reading.since <= sequence);
+        self.0
+            .iter_mut()
+            .for_each(|reading| reading.end = reading.end.filter(|end| *end <= sequence));
+        self
     }
 
     /// Returns the origin that the rows of a file have after a compaction; `None` if they must stay apart until a sweep.
     pub fn after_compaction(&self, origin: Origin) -> Option<Origin> {
-        let mut open = self.0.iter().filter(|reading| !reading.is_over).peekable();
+        let mut open = self.0.iter().filter(|reading| reading.end.is_none()).peekable();
         if open.peek().is_none() {
             return Some(Origin::Unknown);
         }
@@ -107,5 +117,6 @@ mod tests {
             origins.map(|origin| readings.after_compaction(origin)),
             [Some(Origin::Unknown); 2]
         );
+        assert!(readings.rolled_back_to(10).note((Step::Sweep, 7), 12).is_some());
     }
 }

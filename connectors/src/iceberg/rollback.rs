@@ -35,14 +35,17 @@ impl OnLoss {
         )))
     }
 
-    /// Looks for a rollback while the job runs. It needs no history, and misses one that another writer's snapshot has followed.
-    pub fn check(self, table: &Table, run: Run, marker: &Marker) -> Result {
-        let current =
-            table.metadata.current_snapshot().map_or(0, |current| current.sequence_number());
-        match marker.snapshot {
-            Some((id, (sequence, _))) if current < sequence => self.report(table, run, id),
-            _ => Ok(()),
-        }
+    /// Looks for a rollback while the job runs.
+    pub fn check(self, catalog: &mut Catalog, table: &Table, run: Run, marker: &Marker) -> Result {
+        let Some((id, order)) = marker.snapshot.filter(|(id, _)| !is_ancestor(&table.history, *id))
+        else {
+            return Ok(());
+        };
+
+        // Other writers' snapshots may hide it. Appends often share a table, and a warning isn't worth its whole history.
+        let is_lost = is_rolled_back(&table.history, id, order)
+            || self == OnLoss::Fail && is_rolled_back(&catalog.load_history()?, id, order);
+        if is_lost { self.report(table, run, id) } else { Ok(()) }
     }
 }
 
@@ -77,7 +80,9 @@ pub(super) fn recover(
     let update = match surviving {
         Some(mut marker) => {
             marker.first = stored.first;
-            marker.readings = stored.readings;
+            marker.readings = stored
+                .readings
+                .rolled_back_to(marker.snapshot.map_or(0, |(_, (sequence, _))| sequence));
             marker.update(run)
         }
         None => json!({ "action": "remove-properties", "removals": [Marker::property(run)] }),
@@ -88,11 +93,14 @@ pub(super) fn recover(
     catalog.load_same(run.table)
 }
 
-fn is_rolled_back(history: &History, id: i64, order: Order) -> bool {
-    let is_ancestor = history
+fn is_ancestor(history: &History, id: i64) -> bool {
+    history
         .main_branch()
-        .any(|snapshot| snapshot.snapshot_id == id || snapshot.parent_snapshot_id == Some(id));
-    !is_ancestor && reaches_before(history, order)
+        .any(|snapshot| snapshot.snapshot_id == id || snapshot.parent_snapshot_id == Some(id))
+}
+
+fn is_rolled_back(history: &History, id: i64, order: Order) -> bool {
+    !is_ancestor(history, id) && reaches_before(history, order)
 }
 
 /// Returns `true` unless expiry hides what the main branch had at some time.

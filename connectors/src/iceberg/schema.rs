@@ -1,14 +1,14 @@
 //! Compares a type with its table. Creates the table, or adds the columns that it lacks.
 
 use super::catalog::Catalog;
-use super::expiry::EXPIRES;
+use super::expiry::{EXPIRES, NEW_MAX_AGE_MILLIS};
 use super::keys::key_columns;
 use super::layout::Layout;
 use super::new_columns::new_column;
 use super::partitioning::{self, NewManifest, new_entry};
 use super::table::Table;
 use crate::format::columns::conform::find_column;
-use crate::kit::advice::PARTITION_BY;
+use crate::kit::advice::{PARTITION_BY, READ_AGAIN};
 use crate::kit::bucket::explained;
 use arrow_array::StructArray;
 use arrow_schema::{DataType, Field, Fields};
@@ -158,7 +158,13 @@ impl Wanted<'_> {
         let spec = self.partition_spec(&schema)?;
         try_manifest(&Layout::new(json!(schema), spec.clone())?)?;
 
-        let mut properties = json!({ FORMAT_VERSION: "2", IS_CREATED: "true", EXPIRES: "true", "write.metadata.delete-after-commit.enabled": "true" });
+        let mut properties = json!({
+            FORMAT_VERSION: "2",
+            IS_CREATED: "true",
+            EXPIRES: "true",
+            "history.expire.max-snapshot-age-ms": NEW_MAX_AGE_MILLIS.to_string(),
+            "write.metadata.delete-after-commit.enabled": "true",
+        });
         for (name, value) in self.properties {
             properties[name] = value.as_str().into();
         }
@@ -275,7 +281,8 @@ impl Wanted<'_> {
 
 pub(super) fn lost_column(table: &Table, column: &str) -> Error {
     Error::user(format_args!(
-        "the table {} has lost its column '{column}'; remove that field from the records or add the column again, and resume from the checkpoint",
+        "the table {} has lost its column '{column}'; remove that field from the records or add the column again, and resume \
+         from the checkpoint. A new column is empty in all rows so far, which a mirror fills with {READ_AGAIN}",
         table.name
     ))
 }

@@ -31,7 +31,7 @@ pub(super) struct NewSnapshot<'a> {
     pub table: &'a Table,
     pub id: i64,
     pub order: Order,
-    /// Those of the parent, until the snapshot is stored.
+    /// The manifests of the parent, until the snapshot is stored.
     pub manifests: Vec<ManifestFile>,
     /// The files that are of no use without this very snapshot.
     pub own_files: Vec<String>,

@@ -43,6 +43,9 @@ impl Loaded<'_> {
         if let Some(position) = history.position_of_current() {
             let snapshots: Vec<&RawValue> = serde_json::from_str(self.metadata["snapshots"].get())?;
             present["snapshots"] = json!([snapshots[position]]);
+            // A snapshot from format version 1 lacks it, also after an upgrade.
+            present["snapshots"][0]["sequence-number"] =
+                history.snapshots[position].sequence_number.into();
         }
         Ok(present)
     }

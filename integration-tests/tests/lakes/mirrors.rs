@@ -18,7 +18,7 @@ const CHANGES: &str = "
     INSERT INTO t (id, n) SELECT DISTINCT floor(random() * 1000), 1 FROM generate_series(1, 100) ON CONFLICT DO NOTHING;
     UPDATE t SET n = n + 1 WHERE random() < 0.1; DELETE FROM t WHERE random() < 0.05";
 
-/// Those that don't apply to the table as it is fail, and are drawn again.
+/// Events that don't apply to the table as it is fail, and are drawn again.
 const EVENTS: [&str; 13] = [
     "TRUNCATE t",
     "TRUNCATE high",
@@ -106,14 +106,7 @@ fn random_events_with_kills_leave_both_copies_equal() {
 fn happens(shop: &Shop, job: &mut Running, event: &str) -> bool {
     // The job can only complain about the loss of what it has had.
     if [RENAME, LOSE_SLOT].contains(&event) {
-        shop.until_true(
-            job,
-            &format!(
-                "confirmed_flush_lsn > '{}' FROM pg_replication_slots",
-                shop.sql("SELECT pg_logical_emit_message(true, '', '')")
-            ),
-        );
-        shop.await_checkpoints(job, 2);
+        shop.await_confirmation(job);
     }
     shop.client().batch_execute(event).is_ok()
 }
@@ -172,4 +165,32 @@ fn without_checkpoints_the_slot_keeps_what_a_sink_has_not_committed() {
 
     run_until_confirmed();
     assert!(is_in_lake(&lake, &shop));
+}
+
+#[test]
+fn a_rollback_behind_the_commits_of_others_stops_a_mirror() {
+    let (Some(lake), Some(shop)) = (Lake::new(), Shop::new(3)) else { return };
+    let job = |options: &str| {
+        lake.follower(&shop, &format!("lake --into=@.orders --parallelism=1 {options}"))
+    };
+    finish(&shop, job(""));
+    shop.sql("DELETE FROM orders WHERE id = 2");
+    finish(&shop, job(""));
+
+    let mut running = shop.spawn(&mut job(""));
+    shop.await_confirmation(&mut running);
+    lake.python(
+        "table = catalog().load_table('@.orders')
+         table.manage_snapshots().create_branch(table.snapshots()[0].snapshot_id, 'main').commit()
+         table.overwrite(table.scan().to_arrow())",
+    );
+    shop.sql("UPDATE orders SET cents = 7");
+    shop.assert_fails(running, &["was rolled back", ".read_again(..)"]);
+
+    let error = shop.read("stderr");
+    let property =
+        error.rsplit("property ").next().and_then(|rest| rest.split(' ').next()).unwrap();
+    lake.python(&format!("rest('/@/tables/orders', {{'requirements': [], 'updates': [{{'action': 'remove-properties', 'removals': ['{property}']}}]}})"));
+    finish(&shop, job("--read-first=1"));
+    lake.assert_whole("iceberg=@.orders", 2);
 }

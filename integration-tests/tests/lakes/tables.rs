@@ -33,7 +33,7 @@ fn create(lake: &Lake, name: &str, further: &[Value], partitions: &[(&str, &str)
 }
 
 fn write(lake: &Lake, table: &str, id: usize, text: &str) {
-    fs::write(lake.path("in"), format!("id,part,text\n{id},0,{text}\n")).unwrap();
+    fs::write(lake.path("in"), format!("id,part,text\n{id},0,{text}\n")).expect("there is room");
     let ended = lake.finish(&format!("--from=csv=in --to=iceberg=@.{table} --parallelism=1"));
     assert!(!ended.stderr.contains("could not"), "{ended:?}");
 }
@@ -108,6 +108,23 @@ fn an_old_row_is_deleted_after_its_partition_was_widened() {
 }
 
 #[test]
+fn a_table_from_version_1_with_a_dropped_partition_and_equal_decimals_takes_rows() {
+    let Some(lake) = Lake::new() else { return };
+    lake.python(
+        "catalog().create_namespace('@')
+         columns = pa.schema({'id': pa.int64(), 'part': pa.int64(), 'text': pa.decimal128(9, 2), 'more': pa.decimal128(9, 2)})
+         table = catalog().create_table('@.rows', columns, properties={'format-version': '1'})
+         table.update_spec().add_identity('part').add_identity('text').add_identity('more').commit()
+         table.update_spec().remove_field('part').commit()",
+    );
+    write(&lake, "rows", 0, "1.5");
+
+    lake.python("rest('/@/tables/rows', {'requirements': [], 'updates': [{'action': 'upgrade-format-version', 'format-version': 3}]})");
+    write(&lake, "rows", 1, "2.5");
+    assert_eq!(lake.python("show(java('@.rows', 'id', 'text'))"), "0 1.50 1 2.50");
+}
+
+#[test]
 fn a_page_that_claims_gigabytes_is_refused() {
     let Some(lake) = Lake::new() else { return };
     apply(&lake, "", &[(1, Some(1))]).well();
@@ -129,7 +146,7 @@ fn snapshots(lake: &Lake) -> Vec<Value> {
     serde_json::from_value(
         lake.python("show([entry['snapshot-id'] for entry in metadata('@.rows')['snapshot-log']])"),
     )
-    .unwrap()
+    .expect("it is a list")
 }
 
 #[test]

@@ -41,10 +41,11 @@ fn a_half_read_object_is_put_back_or_skipped() {
             "with s3.open_output_stream('{url}'[5:]) as out: out.write(s3.open_input_file('lake/@/moved').read() + b'{more}')"
         ))
         };
+        put_back("");
+        assert_fails(resume(""), &["it was replaced"]);
         put_back("more");
         assert_fails(resume(&format!("--trust={url}")), &["it was replaced"]);
         put_back("");
-        assert_fails(resume(""), &["it was replaced"]);
 
         let Some(other) = Lake::new() else { return };
         integration_tests::golden::copy(&lake.path(""), &other.path(""));

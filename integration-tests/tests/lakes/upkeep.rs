@@ -125,6 +125,20 @@ fn a_compaction_keeps_the_columns_of_others() {
 }
 
 #[test]
+fn files_without_ids_keep_no_others_from_being_merged() {
+    let Some(lake) = Lake::new() else { return };
+    lake.python(
+        "catalog().create_namespace('@')
+         for n in range(2): pq.write_table(rows := pa.table({'id': [n], 'customer': [0], 'cents': [0]}), f'lake/@/{n}', filesystem=s3)
+         catalog().create_table('@.orders', rows.schema).add_files(['s3://lake/@/0', 's3://lake/@/1'])",
+    );
+    for id in 2..6 {
+        apply(&lake, "", &[(id, Some(0))]).well();
+    }
+    assert_eq!(lake.python("show([metadata('@.orders')['snapshots'][-1]['summary'][f'total-{name}'] for name in ['data-files', 'records']])"), json!(["4", "6"]));
+}
+
+#[test]
 fn merged_manifests_keep_the_ids_of_their_rows() {
     let Some(lake) = Lake::new() else { return };
     lake.python(

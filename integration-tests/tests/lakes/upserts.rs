@@ -47,9 +47,10 @@ pub fn apply(lake: &Lake, options: &str, changes: &[(i64, Option<i64>)]) -> Ende
 /// Runs a job until its table has all that the database has now.
 pub fn finish(shop: &Shop, mut job: Command) {
     let mut running = shop.spawn(job.arg("--savepoint-dir=savepoints"));
+    shop.await_confirmation(&mut running);
     shop.catch_up(&mut running);
     signal(running.0.id().into(), Signal::TERM);
-    assert!(running.0.wait().unwrap().success(), "{}", shop.read("stderr"));
+    assert!(running.0.wait().expect("it is a child").success(), "{}", shop.read("stderr"));
 }
 
 #[test]
