@@ -2,7 +2,8 @@
 
 use super::dialect;
 use crate::format::varint;
-use serde_json::Value;
+use iceberg::spec::{NestedField, Schema};
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 const MAGIC: &[u8] = b"Obj\x01";
@@ -21,8 +22,8 @@ pub(super) fn avro_name(name: &str) -> String {
     name.char_indices().map(escape).collect()
 }
 
-/// Returns a manifest as the library can read it; `None` if its header is damaged.
-pub(super) fn for_library(manifest: &[u8]) -> Option<Vec<u8>> {
+/// Returns a manifest as the library can read it; `None` if its header is damaged. `schema` replaces the one in there.
+pub(super) fn for_library(manifest: &[u8], schema: Option<Value>) -> Option<Vec<u8>> {
     let mut container = Container::parse(manifest)?;
     let mut avro = container.get(AVRO_SCHEMA)?;
     let mut fields = container.get(PARTITION_FIELDS)?;
@@ -36,10 +37,28 @@ pub(super) fn for_library(manifest: &[u8]) -> Option<Vec<u8>> {
         }
     }
 
-    container.set(SCHEMA, &dialect::for_library(container.get(SCHEMA)?));
+    let mut schema = dialect::for_library(schema.or_else(|| container.get(SCHEMA))?);
+    separate_sources(&mut schema, fields.as_array_mut()?)?;
+
+    container.set(SCHEMA, &schema);
     container.set(AVRO_SCHEMA, &avro);
     container.set(PARTITION_FIELDS, &fields);
     Some(container.encode())
+}
+
+/// Gives each partition a column of its own. The library refuses a day and an hour of the same one, which Java allows.
+fn separate_sources(schema: &mut Value, fields: &mut [Value]) -> Option<()> {
+    /// Far above the ids of a table, and below the reserved ones.
+    const FIRST_FREE_ID: i32 = 2_000_000_000;
+
+    let parsed: Schema = serde_json::from_value(schema.clone()).ok()?;
+    for (id, field) in (FIRST_FREE_ID..).zip(fields) {
+        let source = parsed.field_by_id(field["source-id"].as_i64()?.try_into().ok()?)?;
+        let copy = NestedField::optional(id, format!("_source_{id}"), *source.field_type.clone());
+        schema.get_mut("fields")?.as_array_mut()?.push(json!(copy));
+        field["source-id"] = id.into();
+    }
+    Some(())
 }
 
 /// Gives a manifest of the library the table's true schema, and the true fields of its partitioning.

@@ -65,7 +65,11 @@ pub(super) fn expire(catalog: &mut Catalog, table: &Table, history: &History) ->
 /// Returns the snapshots that no rule keeps, oldest first. Tags and branches themselves never expire here.
 fn due_snapshots(history: &History, now: i64) -> Vec<&Snapshot> {
     // Without garbage collection, the files may belong to another table.
-    if history.property("gc.enabled") == Some(false) || !history.refs.contains_key("main") {
+    let is_shared = history
+        .properties
+        .get("gc.enabled")
+        .is_some_and(|value| !value.eq_ignore_ascii_case("true"));
+    if is_shared || !history.refs.contains_key("main") {
         return Vec::new();
     }
     let (Some(max_age), Some(min_count)) = (
@@ -202,7 +206,7 @@ mod tests {
         assert_eq!(due(json!({ age: "2", count: "3" })), [1, 3, 6]);
         for keeps_all in [
             json!({}),
-            json!({ age: "2", "gc.enabled": "FALSE" }),
+            json!({ age: "2", "gc.enabled": "off" }),
             json!({ age: "2", count: "many" }),
         ] {
             assert!(due(keeps_all).is_empty());

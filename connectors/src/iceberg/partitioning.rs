@@ -134,8 +134,12 @@ pub(super) fn new_entry(data_file: DataFile) -> ManifestEntry {
 }
 
 /// Returns the live entries of a manifest, with the numbers that they inherit from it. Another manifest can take them as they are.
-pub(super) fn decode(bytes: &[u8], listed: &ManifestFile) -> Result<Vec<ManifestEntry>> {
-    let bytes = avro_header::for_library(bytes)
+pub(super) fn decode(
+    bytes: &[u8],
+    listed: &ManifestFile,
+    schema: Option<Value>,
+) -> Result<Vec<ManifestEntry>> {
+    let bytes = avro_header::for_library(bytes, schema)
         .ok_or_else(|| Error::user("its header is not that of a manifest"))?;
     let (stored, _) = Manifest::parse_avro(&bytes).map_err(Error::user)?.into_parts();
 

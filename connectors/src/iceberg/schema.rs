@@ -310,7 +310,7 @@ fn try_manifest(layout: &Layout) -> Result {
             .map_err(Error::user)?;
         let (bytes, listed) = partitioning
             .encode(&manifest, vec![new_entry(file.build().map_err(Error::internal)?)])?;
-        partitioning::decode(&bytes, &listed).map(drop)
+        partitioning::decode(&bytes, &listed, None).map(drop)
     });
 
     let fields = describe(&partitioning.spec, layout.schema());

@@ -43,6 +43,8 @@ impl Loaded<'_> {
         if let Some(position) = history.position_of_current() {
             let snapshots: Vec<&RawValue> = serde_json::from_str(self.metadata["snapshots"].get())?;
             present["snapshots"] = json!([snapshots[position]]);
+            // Some writers leave out the operation, which the library demands and the sink doesn't read.
+            present["snapshots"][0]["summary"]["operation"] = "overwrite".into();
             // A snapshot from format version 1 lacks it, also after an upgrade.
             present["snapshots"][0]["sequence-number"] =
                 history.snapshots[position].sequence_number.into();
@@ -203,18 +205,25 @@ impl Table {
     }
 
     pub fn manifests_in(&self, url: &str) -> Result<Vec<ManifestFile>> {
-        let list = ManifestList::parse_with_version(
-            &self.store.read(url)?,
-            self.metadata.format_version(),
-        )
-        .map_err(|error| Error::user(format_args!("could not read {url}: {error}")))?;
+        let bytes = self.store.read(url)?;
+        // For version 1, the library knows the counts of files only by their old names, and would drop those of Java.
+        let version = self.metadata.format_version();
+        let list = ManifestList::parse_with_version(&bytes, version.max(FormatVersion::V2))
+            .or_else(|_| ManifestList::parse_with_version(&bytes, version))
+            .map_err(|error| Error::user(format_args!("could not read {url}: {error}")))?;
         Ok(list.consume_entries().into_iter().collect())
     }
 
     pub fn live_entries(&self, manifest: &ManifestFile) -> Result<Vec<ManifestEntry>> {
         let url = &manifest.manifest_path;
-        partitioning::decode(&self.store.read(url)?, manifest)
-            .map_err(|error| explained(format_args!("could not read {url}"), &error))
+        let bytes = self.store.read(url)?;
+
+        // Some versions of DuckDB have put another schema than the table's into the header.
+        let entries = partitioning::decode(&bytes, manifest, None).or_else(|_| {
+            let schema = self.partitioning(manifest.partition_spec_id)?.schema_json;
+            partitioning::decode(&bytes, manifest, Some(schema))
+        });
+        entries.map_err(|error| explained(format_args!("could not read {url}"), &error))
     }
 
     /// Returns the folder for the sink's files that no snapshot has.

@@ -114,6 +114,7 @@ fn a_table_from_version_1_with_a_dropped_partition_and_equal_decimals_takes_rows
         "catalog().create_namespace('@')
          columns = pa.schema({'id': pa.int64(), 'part': pa.int64(), 'text': pa.decimal128(9, 2), 'more': pa.decimal128(9, 2)})
          table = catalog().create_table('@.rows', columns, properties={'format-version': '1'})
+         table.append(pa.Table.from_pylist([{'id': 9}], columns))
          table.update_spec().add_identity('part').add_identity('text').add_identity('more').commit()
          table.update_spec().remove_field('part').commit()",
     );
@@ -121,7 +122,30 @@ fn a_table_from_version_1_with_a_dropped_partition_and_equal_decimals_takes_rows
 
     lake.python("rest('/@/tables/rows', {'requirements': [], 'updates': [{'action': 'upgrade-format-version', 'format-version': 3}]})");
     write(&lake, "rows", 1, "2.5");
-    assert_eq!(lake.python("show(java('@.rows', 'id', 'text'))"), "0 1.50 1 2.50");
+    assert_eq!(lake.python("show(java('@.rows', 'id', 'text'))"), "0 1.50 1 2.50 9 null");
+}
+
+#[test]
+fn manifests_that_the_library_refuses_are_merged() {
+    let Some(lake) = Lake::new() else { return };
+    create(
+        &lake,
+        "rows",
+        &[json!({ "name": "text", "type": "timestamp" })],
+        &[("day", "day"), ("hour", "hour")],
+    );
+    write(&lake, "rows", 0, "2026-03-01T10:00:00");
+
+    // This spoils the schema in the header.
+    lake.python(
+        r#"path, = [path for path in stored('@.rows') if path.endswith('avro') and 'snap-' not in path]
+           old = s3.open_input_file(path).read()
+           with s3.open_output_stream(path) as file: file.write(old.replace(b'"required"', b'"xxxxxxxx"'))"#,
+    );
+    for id in 1..3 {
+        write(&lake, "rows", id, "2026-03-01T11:00:00");
+    }
+    lake.assert_whole(TABLE, 3);
 }
 
 #[test]
