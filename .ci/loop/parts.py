@@ -105,6 +105,13 @@ LONG = [
         "regions::copies::copies_keep_up",  # The copies of one job.
         "regions::losses::jobs_that_cannot_move",  # The state machine, in regions/tests/moving.rs.
     ),
+    *integration(
+        "lakes",
+        "kills::random_kills_of_local_parquet",  # The same in a bucket, and a death at each step.
+        "mirrors::a_rollback_behind",  # A rollback before a restore.
+        "tables::a_table_from_version_1",  # Each format version alone.
+        "upserts::random_changes",  # The random events of a mirror, and a rewrite between scan and commit.
+    ),
     *integration("programs", "flights::the_whole_year"),  # January.
     *integration(
         "suite",

@@ -106,7 +106,7 @@ mod tests {
         let mut known: Vec<_> = declared.map(|option| option.name).collect();
         known.extend(Kind::RegistryAvro.options());
         known.extend(files::CSV_OPTIONS);
-        known.push("table.exec.on-error");
+        known.extend(["table.exec.on-error", "table.exec.state.ttl"]);
 
         let option = regex::Regex::new("'([a-z.-]+)'( = '[^']*')?").unwrap();
         for found in IN_SQL.iter().flat_map(|(_, words)| option.captures_iter(words)) {
