@@ -61,7 +61,8 @@ fn only_the_jobs_own_publication_gets_generated_columns_unasked() {
         "{NOTES}; ALTER TABLE notes REPLICA IDENTITY FULL; CREATE PUBLICATION shared; CREATE PUBLICATION shop FOR TABLE notes"
     ));
 
-    let shared = shop.start(&format!("{JOB} --publication=shared"));
+    // A checkpoint may complete before the refusal, and would fix the publication for the next job.
+    let shared = shop.start(&format!("{JOB} --publication=shared --checkpoint-dir=other"));
     shop.assert_fails(shared, &["ALTER PUBLICATION \"shared\""]);
     assert_eq!(shop.sql("SELECT pubname FROM pg_publication_tables"), "shop");
     assert_updates_arrive(&shop, JOB);
