@@ -21,6 +21,9 @@ FAST := --release --workspace
 # Tests and examples are compiled without optimisation.
 $(ALL_FEATURES): export RUSTC_WORKSPACE_WRAPPER := $(CURDIR)/.ci/rustc
 
+# With huge pages, the compiler needs a tenth less time. Our programs' own jemalloc reads a variable with another name.
+$(ALL_FEATURES): export MALLOC_CONF ?= thp:always,metadata_thp:always
+
 # In tests, every channel is held to the grammar of streams, and every batch is encoded as if it went to another process.
 check test test-slow test-long s3 doc-examples chaos-jobs: export TIDEGATE_CHECK_GRAMMAR := 1
 check test test-slow test-long s3 doc-examples chaos-jobs: export TIDEGATE_CHECK_WIRE := 1
@@ -120,14 +123,15 @@ package: setup ## Make the packages of the crates, and check that they compile a
 docs: setup ## Build the API documentation; a warning is an error
 	RUSTDOCFLAGS='-D warnings' cargo doc $(ALL) --no-deps
 
-# The package engine-docs runs those of the engine. The flags save time, as in .ci/rustc.
+# The package engine-docs runs those of the engine, for which `test-slow` has no time. The flags save time, as in .ci/rustc.
+test-slow: export SHORT_EXAMPLES := --exclude engine-docs
 doc-examples: export RUSTDOCFLAGS = -C debug-assertions=off -C overflow-checks=on -C strip=symbols
 doc-examples: setup ## Run the examples in the API documentation
-	cargo test $(ALL) --exclude tidegate-engine --doc --no-fail-fast -- --test-threads 4
+	cargo test $(ALL) --exclude tidegate-engine $(SHORT_EXAMPLES) --doc --no-fail-fast -- --test-threads 4
 
 # The second package asks for the features that the whole workspace would, so that nothing is compiled twice.
 SQL_UNITS := --profile ci --package tidegate-sql --package integration-tests --lib
-SQL_TESTS = HYPOTHESIS_STORAGE_DIRECTORY=$(CARGO_TARGET_DIR)/hypothesis TIDEGATE_PROGRAMS=$(CARGO_TARGET_DIR)/ci PYTHONDONTWRITEBYTECODE=1
+SQL_TESTS = HYPOTHESIS_STORAGE_DIRECTORY=$(CARGO_TARGET_DIR)/hypothesis TIDEGATE_PROGRAMS=$(CARGO_TARGET_DIR)/ci PYTHONPYCACHEPREFIX=$(CARGO_TARGET_DIR)/python
 SQL_PYTHON = "$$(.ci/tool python sql-tests duckdb 'confluent-kafka~=2.16.0' 'openapi-python-client~=0.26.0' 'schemathesis~=4.3.0')/python"
 OUTSIDE = '$(or $($1),$(error name a copy of $2 outside this checkout: $1=path))'
 

@@ -69,7 +69,6 @@ TIMING = [
         "cluster",
         # The autoscaler leaves a job alone that doesn't get the processor.
         "autoscaler::a_job_grows",
-        "autoscaler::topics::",
         "backlog::",
         "faults::another_jobmanager_leads_within",
         "requests::malformed_requests",
@@ -95,24 +94,40 @@ TIMING = [
 
 # CI has no time for these. Each comment names the shorter form that it runs instead.
 LONG = [
+    Tests("tidegate-actors", "*::division::a_growing_state_is_divided*"),  # The other divisions.
+    *integration("changes", "kills::a_cluster_rescales"),  # Kills and rescales without a cluster.
     *integration(
         "cluster",
-        "handovers::a_job_with_state_in_rocksdb_is_rescaled",  # The same in memory, and operators::in_rocksdb.
-        "handovers::operators::in_memory",  # The same in RocksDB.
+        "handovers::a_job_with_state_in_rocksdb_is_rescaled",  # The same in memory, and an aborted one in RocksDB.
+        "handovers::operators::in_",  # The handovers of one operator, and the savepoints of all.
         "life::random_steps",  # Fifteen fixed steps.
         "links::terms_do_not_grow",  # The simulation of Raft, and single cuts.
         "regions::copies::a_copy_resumes_when_its_relay",  # The death of its copier or its master.
         "regions::copies::copies_keep_up",  # The copies of one job.
+        "regions::links::no_job_moves",  # The simulation of regions, and a region that is cut off.
         "regions::losses::jobs_that_cannot_move",  # The state machine, in regions/tests/moving.rs.
+    ),
+    *integration("jobs", "joins::flights_meet_the_weather_of_their_hour"),  # The other joins, and random jobs.
+    *integration(
+        "kafka",
+        "sink::fences::a_producer_whose_epochs_end",  # The other fences.
+        "sink_plain::rights::",  # TLS and SASL with a client that may not write.
     ),
     *integration(
         "lakes",
+        "kills::a_cluster_rescales",  # Kills and rescales without a cluster.
         "kills::random_kills_of_local_parquet",  # The same in a bucket, and a death at each step.
         "mirrors::a_rollback_behind",  # A rollback before a restore.
         "tables::a_table_from_version_1",  # Each format version alone.
         "upserts::random_changes",  # The random events of a mirror, and a rewrite between scan and commit.
     ),
+    *integration("nexmark_parts", "bare_loops::two_threads::tests::two_threads_answer"),  # The loops of one thread.
     *integration("programs", "flights::the_whole_year"),  # January.
+    *integration(
+        "recovery",
+        "larger_than_memory::session_windows",  # Windows with triggers.
+        "workers::nexmark_gives",  # The other jobs with workers, and NEXMark in one process.
+    ),
     *integration(
         "suite",
         "kafka::sink::mistakes",  # The logins and topics in tests/kafka.
@@ -127,7 +142,7 @@ LONG_TIMING += integration(
     "cluster",
     "api_speed::",  # The answers, without their times.
     "autoscaler::a_dry_run",  # The simulation of the autoscaler.
-    "autoscaler::topics::transactions_are_no",  # A pause for alignment, which is no overload either.
+    "autoscaler::topics::",  # A job that grows with a generator.
     "state_speed::",  # Jobs on several TaskManagers, without a rate to reach.
 )
 

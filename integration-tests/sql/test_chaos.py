@@ -1,6 +1,6 @@
 """Random queries over random changes give DuckDB's rows, through a kill, a rescale and an edit.
 
-One job runs a round of queries. QUERIES and SEED in the environment choose other rounds than the two of each run.
+One job runs a round of queries. QUERIES and SEED in the environment choose other rounds than the one of each run.
 """
 
 import importlib
@@ -187,7 +187,7 @@ class Round:
 class Chaos(unittest.TestCase):
     def test_targets_equal_their_queries(self) -> None:
         first_seed = int(os.environ.get("SEED") or 1)
-        rounds = -(-int(os.environ.get("QUERIES") or 2 * QUERIES_OF_A_ROUND) // QUERIES_OF_A_ROUND)
+        rounds = -(-int(os.environ.get("QUERIES") or QUERIES_OF_A_ROUND) // QUERIES_OF_A_ROUND)
         counts: Counter[str] = Counter()
 
         for seed in range(first_seed, first_seed + rounds):

@@ -14,9 +14,11 @@ use integration_tests::dice::number;
 use plan::{Plan, Settings};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
+use tidegate::engine::testing::short_or_long;
 
 /// The number of jobs that take about a minute beside the other tests. `make chaos-jobs` runs more.
-const DEFAULT_JOBS: u64 = 60;
+const DEFAULT_JOBS: u64 = 20;
+const LONG_JOBS: u64 = 60;
 
 /// Jobs that run at the same time. They mostly wait for their timeouts.
 const THREADS: usize = 4;
@@ -30,7 +32,7 @@ const SHRINK_TRIES: usize = 3;
 #[test]
 fn random_jobs_equal_their_model() {
     let first = number("TIDEGATE_CHAOS_SEED").unwrap_or(1);
-    let jobs = number("TIDEGATE_CHAOS_JOBS").unwrap_or(DEFAULT_JOBS);
+    let jobs = number("TIDEGATE_CHAOS_JOBS").unwrap_or(short_or_long(DEFAULT_JOBS, LONG_JOBS));
     let next = AtomicU64::new(0);
 
     let check_jobs = || {

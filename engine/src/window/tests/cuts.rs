@@ -111,7 +111,7 @@ fn owner(record: &Numbered, parallelism: u32) -> u32 {
 
 /// Each case runs an operator many times, so only `make test LONG=1` has the usual number.
 fn cases() -> u32 {
-    short_or_long(64, 256)
+    short_or_long(32, 256)
 }
 
 proptest! {

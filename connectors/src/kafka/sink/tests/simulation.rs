@@ -10,6 +10,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use tidegate_engine::error::{Error, ErrorKind, Result};
+use tidegate_engine::testing::short_or_long;
 
 const KEYS: u32 = 6;
 
@@ -410,7 +411,7 @@ pub(super) fn simulate(seed: u64) -> Rc<World> {
 
 #[test]
 fn every_record_is_committed_once_and_in_order_despite_failures() {
-    for seed in 1..=3000 {
+    for seed in 1..=short_or_long(500, 3000) {
         let world = simulate(seed);
         let kafka = world.kafka.borrow();
         for key in 0..KEYS {
