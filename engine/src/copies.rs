@@ -51,6 +51,8 @@ pub enum Ownership {
 pub struct Mirror {
     /// `None` if others may have rows in it.
     pub ownership: Option<Ownership>,
+    /// A checksum of its name and key, if an upgrade may change those.
+    pub identity: u64,
     /// `true` if it had rows when this attempt began.
     pub has_rows: bool,
     /// `true` if this job may have written to it before.

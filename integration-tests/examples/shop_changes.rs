@@ -238,7 +238,7 @@ impl Arguments {
                 .partition_custom(|change, _| change.key as u32)
                 .boxed();
             if position == number {
-                items.sink(name, self.copy(&format!("{name}_copy"), "id"));
+                items.sink(name, self.copy(&format!("{name}_copy"), &self.key[0]));
             } else {
                 items.sink("table", self.lake());
             }

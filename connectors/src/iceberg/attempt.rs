@@ -7,7 +7,7 @@ use super::commit::TableTarget;
 use super::layout::Layout;
 use super::marker::{self, Marker};
 use super::rollback::{self, OnLoss};
-use super::schema::{IS_CREATED, Wanted};
+use super::schema::Wanted;
 use super::table::Table;
 use crate::files::parquet::rows::{ArrowRows, TableLayout};
 use crate::format::columns::schema::columns_of;
@@ -40,6 +40,10 @@ impl IcebergSink {
         } else {
             UPSERT_INTERVAL
         })
+    }
+
+    pub(super) fn on_loss(&self) -> OnLoss {
+        if self.allow_reemit || !self.key.is_empty() { OnLoss::Fail } else { OnLoss::Warn }
     }
 
     /// Returns the columns of the records that the sink takes: those of rows, or those of changes.
@@ -125,14 +129,10 @@ impl IcebergSink {
     ) -> Result<Table> {
         let Some(committable) = restored.first() else { return wanted.find_or_create(catalog) };
         let table = catalog.load_same(committable.run.table)?;
-        let on_loss =
-            if self.allow_reemit || !self.key.is_empty() { OnLoss::Fail } else { OnLoss::Warn };
-        rollback::recover(catalog, table, restored, on_loss)
+        rollback::recover(catalog, table, restored, self.on_loss())
     }
 
     fn describe(&self, table: &Table, run: Run) -> Mirror {
-        let has_markers = Marker::has_others(run, table);
-        let is_creator = table.property(IS_CREATED) == Some(true) && !has_markers;
         let totals = table
             .metadata
             .current_snapshot()
@@ -142,12 +142,13 @@ impl IcebergSink {
             ownership: if self.is_declared_owner {
                 Some(Ownership::Declared)
             } else {
-                is_creator.then_some(Ownership::Created)
+                Marker::is_creator(run, table).then_some(Ownership::Created)
             },
             has_rows: totals
                 .is_some_and(|totals| totals.get("total-records").is_none_or(|rows| rows != "0")),
-            has_markers,
+            has_markers: Marker::has_others(run, table),
             delay: self.interval(),
+            ..Mirror::default()
         }
     }
 

@@ -31,6 +31,7 @@ pub(super) struct TableTarget {
     loaded: Option<Arc<Table>>,
     exchange: Exchange,
     proposer: Proposer,
+    on_loss: OnLoss,
     expires: Option<bool>,
     has_warned_of_expiry: bool,
     conflicts: Counter,
@@ -63,6 +64,7 @@ impl TableTarget {
                 compactor: Compactor::new(metrics.counter("compacted.bytes")),
                 scan_seconds: metrics.gauge("scan.seconds"),
             },
+            on_loss: sink.on_loss(),
             expires: sink.expires,
             has_warned_of_expiry: false,
             conflicts: metrics.counter("conflicts"),
@@ -153,10 +155,7 @@ impl TableTarget {
         let Some(history) = answer else { return Ok(false) };
         self.loaded = None;
         self.expire(&table, &history);
-        let marker = history
-            .properties
-            .get(&Marker::property(bundle.run))
-            .and_then(|json| serde_json::from_str(json).ok());
+        let marker = Marker::parse(bundle.run, &history).unwrap_or_default();
         Ok(Marker::for_run(marker, bundle.run)
             .is_some_and(|marker| marker.committed(bundle.subtask) >= bundle.end()))
     }
@@ -173,8 +172,7 @@ impl TableTarget {
         proposal: &mut Option<Proposal>,
     ) -> Result<Option<History>> {
         let Some(marker) = self.marker(bundles.run, table)? else { return Ok(None) };
-        let on_loss = if self.exchange.has_upserts { OnLoss::Fail } else { OnLoss::Warn };
-        on_loss.check(&mut self.catalog, table, bundles.run, &marker)?;
+        self.on_loss.check(&mut self.catalog, table, bundles.run, &marker)?;
 
         if let Some(outdated) = proposal.take_if(|proposal| proposal.base != table.version()) {
             bundles.lost_tries += 1;

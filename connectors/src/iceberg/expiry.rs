@@ -198,6 +198,24 @@ mod tests {
     }
 
     #[test]
+    fn a_snapshot_of_another_engine_is_searched_for_files_that_it_has_added_again() {
+        let history_from = |first: i64| {
+            let snapshot = |id| {
+                let summary = if id == 4 { json!({}) } else { json!({ "tidegate": "" }) };
+                json!({ "snapshot-id": id, "parent-snapshot-id": id - 1, "timestamp-ms": id, "summary": summary })
+            };
+            let snapshots: Value = (first..=6).map(snapshot).collect();
+            let answer =
+                json!({ "metadata": { "snapshots": snapshots, "current-snapshot-id": 6 } });
+            History::parse(answer.to_string().as_bytes()).unwrap()
+        };
+        let (before, kept) = (history_from(1), history_from(2));
+
+        let searched = witnesses(&before, &[before.get(1).unwrap()], &kept);
+        assert_eq!(Vec::from_iter(searched.iter().map(|snapshot| snapshot.snapshot_id)), [2, 4, 6]);
+    }
+
+    #[test]
     fn each_rule_keeps_its_snapshots() {
         let (age, count) =
             ("history.expire.max-snapshot-age-ms", "history.expire.min-snapshots-to-keep");

@@ -6,7 +6,7 @@ use iceberg::metadata_columns::delete_file_path_field;
 use iceberg::spec::{
     DataContentType, DataFile, DataFileFormat, ManifestFile, PrimitiveLiteral, Struct,
 };
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use tidegate_engine::error::Result;
 
 /// The id of a partitioning, and the values of one partition.
@@ -46,9 +46,13 @@ impl Inventory {
         manifests: &[ManifestFile],
         may_have_changed_key: impl Fn(&DataFile) -> bool + Sync,
     ) -> Result<Self> {
+        let ids: HashSet<_> = manifests.iter().map(|listed| listed.partition_spec_id).collect();
+        let partitionings: HashMap<_, _> =
+            ids.into_iter().map(|id| Ok((id, table.partitioning(id)?))).collect::<Result<_>>()?;
+
         let numbered: Vec<_> = manifests.iter().enumerate().collect();
         let lists = in_parallel(&numbered, |&(manifest, listed)| {
-            let partitioning = table.partitioning(listed.partition_spec_id)?;
+            let partitioning = &partitionings[&listed.partition_spec_id];
             let files = table.live_entries(listed)?.into_iter().map(|entry| Listed {
                 url: entry.file_path().to_owned(),
                 bytes: entry.file_size_in_bytes(),

@@ -3,8 +3,9 @@
 //! It is set in the same request as their snapshot, and that request fails if another snapshot came first. A property, unlike
 //! the summary of a snapshot, survives the expiry of snapshots.
 
-use super::history::{Order, Snapshot};
+use super::history::{History, Order, Snapshot};
 use super::readings::Readings;
+use super::schema::IS_CREATED;
 use super::table::Table;
 use crate::kit::advice::ALLOW_REEMIT;
 use crate::kit::bundle::{Committable, Run};
@@ -46,13 +47,22 @@ impl Marker {
         lineages.any(|lineage| lineage != run.lineage)
     }
 
+    /// Returns `true` if the job owns the table without a declaration.
+    pub fn is_creator(run: Run, table: &Table) -> bool {
+        table.property(IS_CREATED) == Some(true) && !Marker::has_others(run, table)
+    }
+
+    pub fn parse(run: Run, history: &History) -> serde_json::Result<Option<Self>> {
+        let json = history.properties.get(&Marker::property(run));
+        json.map(|json| serde_json::from_str(json)).transpose()
+    }
+
     /// Returns the marker of a job, whichever run has set it.
     pub fn stored(run: Run, table: &Table) -> Result<Option<Self>> {
-        let property = Marker::property(run);
-        let stored = table.history.properties.get(&property).map(|json| serde_json::from_str(json));
-        stored.transpose().map_err(|error| {
+        Marker::parse(run, &table.history).map_err(|error| {
             Error::user(format_args!(
-                "invalid property {property} of the table {}: {error}; put back its value",
+                "invalid property {} of the table {}: {error}; put back its value",
+                Marker::property(run),
                 table.name
             ))
         })

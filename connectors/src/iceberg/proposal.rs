@@ -10,11 +10,11 @@ use super::readings::{Reading, Readings};
 use super::snapshot::NewSnapshot;
 use super::table::Table;
 use super::upserts::{Changed, Removal};
-use crate::kit::advice::{OWNS_TABLE, READ_AGAIN};
+use crate::kit::advice::OWNS_TABLE;
 use crate::kit::bundle::Run;
 use serde_json::{Value, json};
 use std::time::Instant;
-use tidegate_engine::error::Result;
+use tidegate_engine::error::{Error, Result};
 use tidegate_engine::metrics::Gauge;
 
 /// The table property that turns compaction off, for catalogs that do it themselves.
@@ -113,7 +113,8 @@ impl Proposer {
             changed.may_be_in(file, first_column.id)
         })?;
         let mut removal = Removal::new(snapshot, &inventory)?;
-        if let Some(reading) = swept.filter(|_| self.may_sweep(table, bundles.run)) {
+        if let Some(reading) = swept {
+            self.check_owner(table, bundles.run)?;
             removal.sweep(reading);
         }
         removal.delete_old_rows(changed, &key)?;
@@ -126,15 +127,15 @@ impl Proposer {
         removal.finish()
     }
 
-    fn may_sweep(&self, table: &Table, run: Run) -> bool {
-        let is_owner = self.is_declared_owner || !Marker::has_others(run, table);
-        if !is_owner {
-            tracing::error!(
-                "the table {} keeps rows that its source has lost, because another sink has begun to write to it; to delete all other \
-                 rows, set {OWNS_TABLE} and raise {READ_AGAIN}",
-                table.name
-            );
+    /// The job has owned the table when it began its repair, but the table or the program may have changed since.
+    fn check_owner(&self, table: &Table, run: Run) -> Result {
+        if self.is_declared_owner || Marker::is_creator(run, table) {
+            return Ok(());
         }
-        is_owner
+        Err(Error::user(format_args!(
+            "could not delete the rows of the table {} that its source has lost: it may have rows of others; set {OWNS_TABLE} to \
+             delete those too, or start from scratch to keep all",
+            table.name
+        )))
     }
 }

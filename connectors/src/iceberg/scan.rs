@@ -106,8 +106,6 @@ impl<'a> Scan<'a> {
             };
 
             if group.num_rows() > 0 {
-                let ranges = group.columns().iter().map(|column| column.byte_range());
-                self.chunks.enter(ranges.map(|(start, length)| start + length));
                 self.batches = Some(
                     self.footer
                         .decode(&self.chunks, self.next_group, &self.positions, 0)

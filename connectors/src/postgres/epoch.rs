@@ -11,9 +11,11 @@ use super::sweep::SeenKeys;
 use super::table::Column;
 use super::transactions::Target;
 use super::value::Value;
+use crate::kit::advice::OWNS_TABLE;
 use postgres::types::{ToSql, Type};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
+use std::cell::LazyCell;
 use std::collections::HashSet;
 use std::ops::Range;
 use std::sync::Arc;
@@ -116,19 +118,29 @@ impl Epoch {
             batches.try_for_each(|rows| self.execute(session, &sql, &columns, rows).map(drop))
         })?;
 
-        if step == Step::Sweep { seen.sweep(session) } else { Ok(()) }
+        if step != Step::Sweep {
+            return Ok(());
+        }
+        if self.rules.is_some_and(|rules| !rules.is_owned) {
+            return Err(Error::user(format_args!(
+                "could not finish the repair of '{}' that waits in the checkpoint: the sink may no longer delete rows; set {OWNS_TABLE} \
+                 again, or start from scratch to keep them",
+                self.target.table
+            )).into());
+        }
+        seen.sweep(session)
     }
 
     /// Inserts some of the rows within the open transaction, many with each statement.
     pub(super) fn insert(&self, session: &mut Session, rows: Range<usize>) -> Result<(), Failure> {
         let columns = session.columns(&self.target)?;
-        let Rules { keeps_order, is_replica } = self.rules.unwrap_or_default();
+        let Rules { keeps_order, is_replica, .. } = self.rules.unwrap_or_default();
         if is_replica {
             session.client()?.batch_execute(AS_REPLICA)?;
         }
 
         let plain = [insert(&self.target, &columns, self.rules)];
-        let mixed = delete_and_upsert(&self.target, &columns);
+        let mixed = LazyCell::new(|| delete_and_upsert(&self.target, &columns));
         let stale = stale_identities(&self.target, &columns);
         for rows in self.batches(rows, keeps_order) {
             let statements = if rows.iter().any(Value::is_deleted) { &mixed[..] } else { &plain };
@@ -177,7 +189,7 @@ impl Epoch {
             .collect()
     }
 
-    /// Runs statements with an array for each column, and one more that is `true` for the deletions. Counts their rows.
+    /// Runs statements with an array for each column, and one that marks the deletions if there are any. Counts their rows.
     fn execute(
         &self,
         session: &mut Session,
@@ -201,7 +213,9 @@ impl Epoch {
         // With its types, the statement needs no name in the server, and no separate round trip.
         let mut parameters: Vec<(&(dyn ToSql + Sync), Type)> =
             texts.iter().map(|texts| (texts as _, Type::TEXT_ARRAY)).collect();
-        parameters.push((&deleted, Type::BOOL_ARRAY));
+        if deleted.contains(&true) {
+            parameters.push((&deleted, Type::BOOL_ARRAY));
+        }
         statements.iter().map(|sql| Ok(session.client()?.execute_typed(sql, &parameters)?)).sum()
     }
 

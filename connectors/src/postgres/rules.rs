@@ -29,6 +29,7 @@ pub(super) struct Rules {
     /// `false` if only the last change of each key matters.
     pub keeps_order: bool,
     pub is_replica: bool,
+    pub is_owned: bool,
 }
 
 impl Rules {
@@ -59,6 +60,7 @@ impl Rules {
         Ok(Rules {
             keeps_order: has("has_second_key") || has("has_inner_links") && !is_replica,
             is_replica,
+            is_owned,
         })
     }
 }

@@ -68,13 +68,11 @@ pub(super) fn insert(target: &Target, columns: &[Column], rules: Option<Rules>) 
         return format!("{into} SELECT {values} FROM {}", rows(columns, ""));
     }
 
-    // One statement can't change a row twice. The order of keys keeps subtasks from waiting for each other in a circle.
-    let keys = key_values(target, columns);
     let order = if rules.is_some_and(|rules| rules.keeps_order) { "ORDER BY number " } else { "" };
     format!(
-        "{into}{} SELECT {values} FROM (SELECT DISTINCT ON ({keys}) * FROM {} ORDER BY {keys}, number DESC) AS last {order}{}",
+        "{into}{} SELECT {values} FROM {} {order}{}",
         if rules.is_some() { OVERRIDING } else { "" },
-        rows(columns, " WITH ORDINALITY"),
+        last_rows(target, columns),
         on_conflict(target, columns)
     )
 }
@@ -102,9 +100,8 @@ pub(super) fn stale_identities(target: &Target, columns: &[Column]) -> Option<St
     let keys = key_values(target, columns);
     (!old.is_empty()).then(|| {
         format!(
-            "SELECT FROM (SELECT DISTINCT ON ({keys}) * FROM {} ORDER BY {keys}, number DESC) AS last \
-             WHERE EXISTS (SELECT FROM {} WHERE ({}) = ({keys}) AND ({}) <> ({}))",
-            rows(columns, " WITH ORDINALITY"),
+            "SELECT FROM {} WHERE EXISTS (SELECT FROM {} WHERE ({}) = ({keys}) AND ({}) <> ({}))",
+            last_rows(target, columns),
             quote_table(&target.table),
             key_names(target),
             old.join(", "),
@@ -121,25 +118,30 @@ fn key_names(target: &Target) -> String {
 /// Applies the last change of each key. One more parameter is `true` for the rows that are deletions.
 pub(super) fn delete_and_upsert(target: &Target, columns: &[Column]) -> [String; 2] {
     let keys = key_values(target, columns);
-    let last = format!(
-        "(SELECT DISTINCT ON ({keys}) *, (${}::bool[])[number] AS deleted FROM {} ORDER BY {keys}, number DESC) AS last",
-        columns.len() + 1,
-        rows(columns, " WITH ORDINALITY")
-    );
+    let last = last_rows(target, columns);
+    let is_deleted = format!("(${}::bool[])[number]", columns.len() + 1);
 
     let names = key_names(target);
     let values = join(columns.iter().enumerate().map(value));
     [
         format!(
-            "DELETE FROM {} WHERE ({names}) IN (SELECT {keys} FROM {last} WHERE deleted)",
+            "DELETE FROM {} WHERE ({names}) IN (SELECT {keys} FROM {last} WHERE {is_deleted})",
             quote_table(&target.table)
         ),
         format!(
-            "{}{OVERRIDING} SELECT {values} FROM {last} WHERE NOT deleted {}",
+            "{}{OVERRIDING} SELECT {values} FROM {last} WHERE NOT {is_deleted} {}",
             insert_into(target),
             on_conflict(target, columns)
         ),
     ]
+}
+
+/// Selects the last row of each key, because one statement can't change a row twice. The order of keys keeps subtasks from waiting
+/// for each other in a circle.
+fn last_rows(target: &Target, columns: &[Column]) -> String {
+    let keys = key_values(target, columns);
+    let numbered = rows(columns, " WITH ORDINALITY");
+    format!("(SELECT DISTINCT ON ({keys}) * FROM {numbered} ORDER BY {keys}, number DESC) AS last")
 }
 
 fn insert_into(target: &Target) -> String {

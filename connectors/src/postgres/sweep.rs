@@ -32,7 +32,10 @@ impl<'a> SeenKeys<'a> {
     pub fn new(reading: u64, target: &'a Target) -> Self {
         let table = Checksum::of(target.table.as_bytes()).to_string();
         let prefix = format!("tidegate_seen_{table:.16}_");
-        SeenKeys { name: format!("{prefix}{reading:x}"), prefix, target }
+
+        // An upgrade during a reading may bring another key, and so other columns.
+        let suffix = reading ^ target.identity();
+        SeenKeys { name: format!("{prefix}{suffix:x}"), prefix, target }
     }
 
     /// Creates their table in a transaction of its own, unless another subtask has.
@@ -119,7 +122,7 @@ impl<'a> SeenKeys<'a> {
         }
     }
 
-    /// Drops the keys of earlier jobs that have ended during a reading.
+    /// Drops the keys that are left because a job has ended, or has changed its key, during a reading.
     fn drop_abandoned(&self, session: &mut Session) -> Result<(), Failure> {
         for row in session
             .client()?

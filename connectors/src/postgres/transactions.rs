@@ -7,7 +7,7 @@ use super::failure::{Failure, lacks_reference};
 use super::recovery::Begun;
 use super::row;
 use super::rules::Rules;
-use super::statements::{CREATE_MARKERS, FIND_MARKERS, HAS_MARKERS, quote_table};
+use super::statements::{CREATE_MARKERS, FIND_MARKERS, HAS_MARKERS, quote_all, quote_table};
 use super::trial::{examine, try_rows};
 use super::value::Value;
 use crate::kit::failpoints::failpoint;
@@ -17,6 +17,7 @@ use postgres::types::Type;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Instant;
+use tidegate_engine::checkpoint::Checksum;
 use tidegate_engine::checkpoint::marks::Step;
 use tidegate_engine::copies::{Mirror, Ownership};
 use tidegate_engine::error::{Error, Result};
@@ -36,6 +37,14 @@ pub(super) struct Target {
     pub(super) columns: Vec<String>,
     /// The columns to upsert on; empty for plain inserts.
     pub(super) key: Vec<String>,
+}
+
+impl Target {
+    /// Returns a checksum of the table's name and key.
+    pub(super) fn identity(&self) -> u64 {
+        let names = format!("{} ({})", self.table, quote_all(&self.key));
+        Checksum::of(names.as_bytes()).0
+    }
 }
 
 /// The kind of records that a sink takes.
@@ -147,6 +156,7 @@ impl<T: Serialize> Rows<T> {
                 .run(action, move |session| Rules::load(session, &table, &others, is_owned))?,
         );
         self.begun.mirror.ownership = is_owned.then_some(Ownership::Declared);
+        self.begun.mirror.identity = self.target.identity();
         Ok(())
     }
 

@@ -61,9 +61,12 @@ fn only_the_jobs_own_publication_gets_generated_columns_unasked() {
         "{NOTES}; ALTER TABLE notes REPLICA IDENTITY FULL; CREATE PUBLICATION shared; CREATE PUBLICATION shop FOR TABLE notes"
     ));
 
-    // A checkpoint may complete before the refusal, and would fix the publication for the next job.
-    let shared = shop.start(&format!("{JOB} --publication=shared --checkpoint-dir=other"));
-    shop.assert_fails(shared, &["ALTER PUBLICATION \"shared\""]);
+    let shared = shop.start(&format!("{JOB} --publication=shared"));
+    shop.assert_fails(
+        shared,
+        &["ALTER PUBLICATION \"shared\"", "name another one and start from scratch"],
+    );
+    shop.forget_job();
     assert_eq!(shop.sql("SELECT pubname FROM pg_publication_tables"), "shop");
     assert_updates_arrive(&shop, JOB);
 }

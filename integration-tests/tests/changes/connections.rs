@@ -80,6 +80,18 @@ fn a_silent_log_is_an_outage() {
     assert!(shop.read("stderr").contains("its log is silent"));
 }
 
+/// A sender that skips the changes of other tables is silent for half of its timeout.
+#[test]
+fn the_sender_gets_a_timeout_that_fits_the_job() {
+    let Some(shop) = Shop::new(1) else { return };
+    shop.set("wal_sender_timeout = '1h'");
+    let mut job = shop.start("any --timeout=10");
+    shop.catch_up(&mut job);
+
+    signal(job.0.id().into(), Signal::STOP);
+    shop.until_true(&mut job, "NOT active FROM pg_replication_slots");
+}
+
 #[test]
 fn a_server_that_fails_at_the_same_place_each_time_is_an_outage() {
     let Some(shop) = Shop::new(1) else { return };

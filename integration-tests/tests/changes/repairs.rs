@@ -5,6 +5,9 @@ use integration_tests::shop::{ITEMS, Shop};
 
 const MIRROR: &str = "mirror --table=t --parallelism=2";
 
+const TABLES_OF_KEYS: &str =
+    "SELECT tablename FROM pg_tables WHERE tablename LIKE 'tidegate_seen%'";
+
 const PARTITIONS: &str = "
     CREATE TABLE t (id bigint PRIMARY KEY, n bigint, note text) PARTITION BY RANGE (id); CREATE TABLE t_copy (LIKE t INCLUDING ALL);
     ALTER TABLE t REPLICA IDENTITY FULL, ALTER note SET STORAGE EXTERNAL;
@@ -48,10 +51,7 @@ fn a_truncation_empties_only_a_copy_that_the_job_owns() {
     shop.sql("INSERT INTO t VALUES (8); TRUNCATE t, t_copy; INSERT INTO t VALUES (9)");
     shop.forget_job();
     mirror(&shop, "");
-    assert_eq!(
-        shop.sql("SELECT count(*) FROM pg_tables WHERE tablename LIKE 'tidegate_seen%'"),
-        "0"
-    );
+    assert_eq!(shop.sql(TABLES_OF_KEYS), "");
 }
 
 #[test]
@@ -99,6 +99,46 @@ fn old_rows_and_sums_follow_through_a_kill_at_each_stage() {
         shop.sql("TRUNCATE orders; SELECT change(20, 3000)");
         shop.await_copy(&mut running);
     }
+}
+
+#[test]
+fn a_repair_survives_an_upgrade_of_its_sink() {
+    let Some(shop) = Shop::new(0) else { return };
+    shop.sql(&format!("{ITEMS}; CREATE UNIQUE INDEX ON t_copy (n)"));
+    mirror(&shop, "");
+    shop.sql("INSERT INTO t_copy VALUES (9, 9)");
+
+    // It dies after it has read all rows, and before it deletes the others.
+    let mut command = shop.job(&format!("{MIRROR} --owns --read-first=1"));
+    let mut dying = shop.spawn(command.env("FAILPOINTS", "postgres_source::after_stage=3*exit"));
+    assert_eq!(dying.0.wait().unwrap().code(), None, "{}", shop.read("stderr"));
+    shop.assert_fails(start(&shop, ""), &["during a repair of 't'", ".owns_table()"]);
+
+    // No row was noted under this key, so the old reading would delete them all.
+    shop.sql("CREATE TABLE guard (id bigint REFERENCES t_copy); INSERT INTO guard VALUES (1)");
+    mirror(&shop, "--owns --key=n");
+    assert_eq!(shop.sql(TABLES_OF_KEYS), "");
+}
+
+#[test]
+fn a_sweep_that_waits_in_a_checkpoint_still_needs_its_owner() {
+    let Some(shop) = Shop::new(0) else { return };
+    shop.sql(ITEMS);
+    let mut job = mirror(&shop, "--owns");
+
+    let mut blocker = shop.client();
+    blocker.batch_execute("BEGIN; SELECT FROM t_copy FOR UPDATE").unwrap();
+    shop.sql("TRUNCATE t");
+    shop.until_true(
+        &mut job,
+        "bool_or(NOT granted) FROM pg_locks WHERE locktype = 'transactionid'",
+    );
+    drop(job);
+    drop(blocker);
+
+    shop.assert_fails(start(&shop, ""), &["waits in the checkpoint", ".owns_table()"]);
+    assert_eq!(shop.sql("SELECT count(*) FROM t_copy"), "4");
+    mirror(&shop, "--owns");
 }
 
 #[test]

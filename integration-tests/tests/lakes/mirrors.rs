@@ -1,7 +1,7 @@
 //! A table's copies in PostgreSQL and in Iceberg stay equal to it. `TIDEGATE_STEPS` sets the number of random events.
 
 use crate::lake::Lake;
-use crate::upserts::finish;
+use crate::upserts::{apply, finish};
 use integration_tests::dice::{Dice, number};
 use integration_tests::processes::{Running, example};
 use integration_tests::shop::{ITEMS, Shop};
@@ -126,6 +126,22 @@ fn a_job_owns_the_table_that_it_has_created_and_its_successor_does_not() {
     shop.forget_job();
     shop.sql("DELETE FROM orders WHERE id = 1");
     shop.assert_fails(shop.spawn(&mut job("")), &["rows of an earlier job", ".owns_table()"]);
+    finish(&shop, job("--owns"));
+    lake.assert_whole("iceberg=@.orders", 1);
+}
+
+#[test]
+fn a_job_stops_deleting_when_a_second_sink_has_written_to_its_table() {
+    let (Some(lake), Some(shop)) = (Lake::new(), Shop::new(4)) else { return };
+    let job = |options: &str| lake.follower(&shop, &format!("lake --into=@.orders {options}"));
+    let mut running = shop.spawn(&mut job(""));
+    shop.catch_up(&mut running);
+
+    apply(&lake, "", &[(4, Some(0))]).well();
+    shop.sql("TRUNCATE orders; INSERT INTO orders VALUES (0, 0, 0)");
+    shop.assert_fails(running, &["rows of others", ".owns_table()"]);
+    lake.assert_whole("iceberg=@.orders", 5);
+
     finish(&shop, job("--owns"));
     lake.assert_whole("iceberg=@.orders", 1);
 }

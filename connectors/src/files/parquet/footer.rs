@@ -57,6 +57,9 @@ impl Footer {
         skipped_rows: u64,
     ) -> Result<ParquetRecordBatchReader> {
         let sizes = self.arrow.metadata().row_group(group);
+        let ranges = sizes.columns().iter().map(ColumnChunkMetaData::byte_range);
+        chunks.enter(ranges.map(|(start, length)| start + length));
+
         // A dictionary stores a long text once, and a batch once for each row.
         let text_bytes =
             sizes.columns().iter().filter_map(|column| column.unencoded_byte_array_data_bytes());

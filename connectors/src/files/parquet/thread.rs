@@ -66,16 +66,14 @@ impl Thread {
         let mut rows = 0..0_u64;
         for (number, group) in footer.arrow.metadata().row_groups().iter().enumerate() {
             rows = rows.end..rows.end.saturating_add(group.num_rows() as u64);
-            let columns: Vec<_> =
-                group.columns().iter().map(|column| column.byte_range()).collect();
             // A damaged offset must not put a group beyond all splits.
-            let start = columns.first().map_or(0, |(start, _)| *start).min(chunks.len() - 1);
+            let start = group.columns().first().map_or(0, |column| column.byte_range().0);
+            let start = start.min(chunks.len() - 1);
             let mut next = resumed.max(rows.start);
             if !(begin..end).contains(&start) || next >= rows.end {
                 continue;
             }
 
-            chunks.enter(columns.iter().map(|(start, length)| start + length));
             let skipped = next - rows.start;
             for batch in
                 footer.decode(chunks, number, &projection.columns, skipped).map_err(Error::user)?

@@ -3,7 +3,7 @@
 use super::definition::{Definition, Identity};
 use pgwire_replication::Lsn;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use tidegate_engine::checkpoint::codec;
 use tidegate_engine::error::{Error, Result};
 
@@ -82,7 +82,12 @@ pub(super) struct Reading {
     pub purpose: Purpose,
     pub tables: BTreeSet<String>,
     pub stage: Stage,
+    /// The copies that have seen all of it, and so can tell which rows to delete.
+    pub members: Members,
 }
+
+/// The uids of sinks and operators, each with the identity of its table.
+pub(super) type Members = BTreeMap<String, u64>;
 
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub(super) enum Purpose {

@@ -64,7 +64,7 @@ fn missing_statement(
     }
     if !is_whole {
         let reason = format!(
-            "the publication '{name}' leaves out rows, columns or kinds of changes; let it publish all, or give a new job another one with {PUBLICATION}"
+            "the publication '{name}' leaves out rows, columns or kinds of changes; let it publish all, or name another one with {PUBLICATION} and start from scratch"
         );
         return Err(settings.refuse(reason).into());
     }
@@ -100,7 +100,7 @@ fn generated_columns_statement(
     // A publication with another name may have subscribers that can't take these columns.
     if settings.publication() != settings.slot {
         let reason = format!(
-            "the updates of '{}' fail in a publication without its generated columns; name another one, or, {UNLESS_SUBSCRIBED} run {statement}",
+            "the updates of '{}' fail in a publication without its generated columns; name another one and start from scratch, or, {UNLESS_SUBSCRIBED} run {statement}",
             table.name
         );
         return Err(settings.refuse(reason).into());
@@ -125,8 +125,8 @@ fn creation(
         .is_some()
     {
         let reason = format!(
-            "the slot exists, and the publication '{name}' doesn't; rename it back, name the slot's with {PUBLICATION}, or run \
-             SELECT pg_drop_replication_slot('{slot}')"
+            "the slot exists, and the publication '{name}' doesn't; rename it back, name the slot's with {PUBLICATION} and \
+             start from scratch, or run SELECT pg_drop_replication_slot('{slot}')"
         );
         return Err(settings.refuse(reason).into());
     }

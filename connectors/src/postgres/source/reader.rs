@@ -236,6 +236,7 @@ impl<R> PostgresReader<R> {
             refusal_without_slot = repair.start_from_scratch(position);
         } else {
             repair.check_new_tables(position);
+            repair.resume_reading(position)?;
         }
         feed::start(
             database,

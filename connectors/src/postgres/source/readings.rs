@@ -1,6 +1,6 @@
 //! Takes the tables that must be read again through the stages of a reading, one reading at a time.
 
-use super::position::{Position, Purpose, Reading, Stage};
+use super::position::{Members, Position, Purpose, Reading, Stage};
 use super::receivers::{Receivers, Tables};
 use std::time::{Duration, Instant};
 use tidegate_engine::checkpoint::CheckpointId;
@@ -29,7 +29,7 @@ pub(super) struct Flushes {
 
 impl Reading {
     pub fn new(purpose: Purpose, tables: Tables) -> Self {
-        Reading { id: random(), purpose, tables, stage: Stage::Begin }
+        Reading { id: random(), purpose, tables, stage: Stage::Begin, members: Members::new() }
     }
 
     pub fn holds_log(&self) -> bool {
@@ -144,6 +144,7 @@ impl Readings {
             Stage::Begin => {
                 // After a restore, only some subtasks may have begun under the old id.
                 reading.id = random();
+                reading.members = self.receivers.of_reading(reading);
                 Step::Begin
             }
             Stage::Flush | Stage::Settle => Step::Flush,
@@ -151,11 +152,11 @@ impl Readings {
             Stage::Close => Step::Close,
         };
 
-        // An upgrade may have changed who takes part.
+        // A copy that has left the reading in an upgrade must forget it too.
         let receivers = if step == Step::Close {
             self.receivers.everyone()
         } else {
-            self.receivers.of_reading(reading)
+            reading.members.keys().cloned().collect()
         };
         self.sender.send(reading.id, step, receivers);
         self.sent = Some(reading.stage);

@@ -1,7 +1,7 @@
 //! Tells what it would do to the job's state and sinks to read tables again.
 
 use super::Settings;
-use super::position::{Purpose, Reading};
+use super::position::{Members, Purpose, Reading};
 use crate::kit::advice::{KEEP_ROWS, OWNS_TABLE};
 use std::collections::BTreeSet;
 use tidegate_engine::copies::{Keeping, Mirror, Ownership, Receiver, Through, Way};
@@ -97,25 +97,27 @@ impl Receivers {
         })
     }
 
-    /// Returns the uids of those who take part in a reading.
-    pub fn of_reading(&self, reading: &Reading) -> Vec<String> {
-        self.uids(|receiver| match reading.purpose {
+    /// Returns the copies that would take part in a reading if it began now.
+    pub fn of_reading(&self, reading: &Reading) -> Members {
+        let members = self.all.iter().filter(|receiver| match reading.purpose {
             Purpose::Leftovers => replaces_leftovers(receiver),
             _ => can_sweep(receiver) && self.tables_of(receiver).is_subset(&reading.tables),
-        })
+        });
+        members.map(|receiver| (receiver.uid.clone(), identity_of(receiver))).collect()
     }
 
     /// Returns the uids of all who understand marks.
     pub fn everyone(&self) -> Vec<String> {
-        self.uids(|receiver| !matches!(receiver.keeping, Keeping::Output))
+        let copies =
+            self.all.iter().filter(|receiver| !matches!(receiver.keeping, Keeping::Output));
+        copies.map(|receiver| receiver.uid.clone()).collect()
     }
+}
 
-    fn uids(&self, is_wanted: impl Fn(&Receiver) -> bool) -> Vec<String> {
-        self.all
-            .iter()
-            .filter(|receiver| is_wanted(receiver))
-            .map(|receiver| receiver.uid.clone())
-            .collect()
+fn identity_of(receiver: &Receiver) -> u64 {
+    match receiver.keeping {
+        Keeping::Mirror(mirror) => mirror.identity,
+        Keeping::State | Keeping::Output => 0,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::Settings;
 use super::damage::{Damage, Kind};
-use super::position::{Position, Purpose, Reading, TablePosition};
+use super::position::{Position, Purpose, Reading, Stage, TablePosition};
 use super::readings::Readings;
 use super::receivers::{Tables, replaces_leftovers};
 use super::start::abandon_reading;
@@ -131,6 +131,38 @@ impl Repair {
                 );
             }
         }
+    }
+
+    /// Continues a restored reading with the copies that are still the same. The others need one of their own.
+    pub fn resume_reading(&self, position: &mut Position) -> Result {
+        let Some(reading) = &mut position.reading else { return Ok(()) };
+        let receivers = &self.readings.receivers;
+        let present = receivers.of_reading(reading);
+        if matches!(reading.stage, Stage::Settle | Stage::Close) || reading.members == present {
+            return Ok(());
+        }
+
+        let is_disowned = receivers.mirrors().any(|(sink, mirror)| {
+            mirror.ownership.is_none() && reading.members.contains_key(&sink.uid)
+        });
+        // At its beginning, a reading still takes new members.
+        if reading.stage == Stage::Begin && !is_disowned {
+            return Ok(());
+        }
+        reading.members.retain(|uid, identity| present.get(uid) == Some(identity));
+
+        for name in &reading.tables & &receivers.tables {
+            let Some(table) = position.tables.iter().position(|table| table.name == name) else {
+                continue;
+            };
+            let damage = Damage {
+                kind: Kind::Gap,
+                is_certain: is_disowned && !self.is_archive(),
+                reason: format!("the job's copies have changed during a repair of '{name}'"),
+            };
+            self.handle(position, table, &damage, position.place.lsn)?;
+        }
+        Ok(())
     }
 
     /// Returns the reason why the job doesn't delete what these tables lack by itself.

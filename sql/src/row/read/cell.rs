@@ -269,8 +269,8 @@ impl<'de> Visitor<'de> for Cell<'_> {
         }
 
         if self.rules.has_exact_key
-            && exact::is_rounded(text, &self.column.data_type)
             && self.rules.key.contains(&self.column.name)
+            && exact::is_rounded(text, &self.column.data_type)
         {
             return Err(E::custom(format_args!(
                 "the key {}",
