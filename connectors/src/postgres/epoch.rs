@@ -121,7 +121,14 @@ impl Epoch {
         if step != Step::Sweep {
             return Ok(());
         }
-        if self.rules.is_some_and(|rules| !rules.is_owned) {
+        let Some(rules) = self.rules else {
+            tracing::warn!(
+                "leaves the repair of '{}' unfinished, because the sink no longer keeps that table",
+                self.target.table
+            );
+            return Ok(());
+        };
+        if !rules.is_owned {
             return Err(Error::user(format_args!(
                 "could not finish the repair of '{}' that waits in the checkpoint: the sink may no longer delete rows; set {OWNS_TABLE} \
                  again, or start from scratch to keep them",

@@ -112,7 +112,7 @@ fn a_repair_survives_an_upgrade_of_its_sink() {
     let mut command = shop.job(&format!("{MIRROR} --owns --read-first=1"));
     let mut dying = shop.spawn(command.env("FAILPOINTS", "postgres_source::after_stage=3*exit"));
     assert_eq!(dying.0.wait().unwrap().code(), None, "{}", shop.read("stderr"));
-    shop.assert_fails(start(&shop, ""), &["during a repair of 't'", ".owns_table()"]);
+    shop.assert_fails(start(&shop, ""), &["during a repair", ".owns_table()"]);
 
     // No row was noted under this key, so the old reading would delete them all.
     shop.sql("CREATE TABLE guard (id bigint REFERENCES t_copy); INSERT INTO guard VALUES (1)");

@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use tidegate::engine::testing::short_or_long;
 
-/// The number of jobs that take about a minute beside the other tests. `make chaos-jobs` runs more.
+/// `make chaos-jobs` runs more.
 const DEFAULT_JOBS: u64 = 20;
 const LONG_JOBS: u64 = 60;
 

@@ -2,6 +2,7 @@
 
 use super::position::{Members, Position, Purpose, Reading, Stage};
 use super::receivers::{Receivers, Tables};
+use crate::kit::advice::READ_AGAIN;
 use std::time::{Duration, Instant};
 use tidegate_engine::checkpoint::CheckpointId;
 use tidegate_engine::checkpoint::marks::Step;
@@ -145,6 +146,7 @@ impl Readings {
                 // After a restore, only some subtasks may have begun under the old id.
                 reading.id = random();
                 reading.members = self.receivers.of_reading(reading);
+                self.warn_of_unowned(reading);
                 Step::Begin
             }
             Stage::Flush | Stage::Settle => Step::Flush,
@@ -160,6 +162,17 @@ impl Readings {
         };
         self.sender.send(reading.id, step, receivers);
         self.sent = Some(reading.stage);
+    }
+
+    /// An upgrade may have given up a table while its repair was waiting.
+    fn warn_of_unowned(&self, reading: &Reading) {
+        if reading.purpose != Purpose::Leftovers
+            && let Some(advice) = self.receivers.unowned(&reading.tables)
+        {
+            tracing::warn!(
+                "a repair leaves deleted rows in a copy: {advice}, and raise {READ_AGAIN}"
+            );
+        }
     }
 
     fn flush(&mut self, lsn: u64) {

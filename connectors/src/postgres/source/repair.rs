@@ -142,11 +142,18 @@ impl Repair {
             return Ok(());
         }
 
-        let is_disowned = receivers.mirrors().any(|(sink, mirror)| {
+        let disowned = receivers.mirrors().find(|(sink, mirror)| {
             mirror.ownership.is_none() && reading.members.contains_key(&sink.uid)
         });
+        if let Some((sink, _)) = disowned {
+            return Err(self.settings.refuse(format_args!(
+                "the sink '{}' has lost the right to delete rows during a repair; set {OWNS_TABLE} on it, or start from scratch to keep them",
+                sink.name
+            )));
+        }
+
         // At its beginning, a reading still takes new members.
-        if reading.stage == Stage::Begin && !is_disowned {
+        if reading.stage == Stage::Begin {
             return Ok(());
         }
         reading.members.retain(|uid, identity| present.get(uid) == Some(identity));
@@ -157,7 +164,7 @@ impl Repair {
             };
             let damage = Damage {
                 kind: Kind::Gap,
-                is_certain: is_disowned && !self.is_archive(),
+                is_certain: false,
                 reason: format!("the job's copies have changed during a repair of '{name}'"),
             };
             self.handle(position, table, &damage, position.place.lsn)?;
