@@ -11,6 +11,7 @@ mod trouble;
 mod values;
 
 use integration_tests::kafka::{Topic, broker};
+use integration_tests::until;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::SeqCst};
@@ -247,7 +248,7 @@ fn counted(
     env.run_settings_mut().checkpointing = Some(checkpointing);
     let (failed, seen) = (Arc::new(AtomicU32::new(0)), Arc::new(AtomicU64::new(0)));
     let collect = Collect::new();
-    let group = format!("{}-group", topic.name);
+    let group = format!("{}-{failures}", topic.name);
     env.source("numbers", source_of(KafkaSource::string().group_id(&group), topic))
         .map(move |n| {
             let seen = seen.fetch_add(1, SeqCst);
@@ -278,6 +279,9 @@ fn after_failures_nothing_is_missing_and_nothing_is_doubled() {
         assert_eq!(counts.len(), 10);
         assert_eq!(counts.into_values().collect::<BTreeSet<_>>(), BTreeSet::from([4000]));
     }
-    let told = topic.committed(&format!("{}-group", topic.name), 0);
-    assert_eq!(told, Some(5000), "the group has the offset of the job");
+
+    // No job waits for its commits, and one of a failed attempt may arrive last. So this run has its own group, and no failure.
+    counted(&topic, 1, 0, &store.path().join("undisturbed"), Restore::Nothing);
+    let group = format!("{}-0", topic.name);
+    until("the group has the offset of the job", || topic.committed(&group, 0) == Some(5000));
 }
