@@ -239,24 +239,11 @@ fn counted(
     store: &std::path::Path,
     restore: Restore,
 ) -> BTreeMap<i64, u64> {
-    let mut env = StreamEnv::with_parallelism(parallelism);
-    env.settings_mut().checkpoints = Some(CheckpointSettings::every(Duration::from_millis(20)));
-    let mut checkpointing = Checkpointing::new(Arc::new(LocalStorage::new(store)));
-    checkpointing.restart =
-        RestartStrategy::FixedDelay { attempts: 20, delay: Duration::from_millis(1) };
-    checkpointing.restore = restore;
-    env.run_settings_mut().checkpointing = Some(checkpointing);
-    let (failed, seen) = (Arc::new(AtomicU32::new(0)), Arc::new(AtomicU64::new(0)));
+    let env = recovering(parallelism, store, restore);
     let collect = Collect::new();
     let group = format!("{}-{failures}", topic.name);
     env.source("numbers", source_of(KafkaSource::string().group_id(&group), topic))
-        .map(move |n| {
-            let seen = seen.fetch_add(1, SeqCst);
-            if seen % 7000 == 6999 && failed.fetch_add(1, SeqCst) < failures {
-                panic!("as planned");
-            }
-            n.parse::<i64>().unwrap_or(-1)
-        })
+        .map(parse_with_failures(failures))
         .watermarks(WatermarkStrategy::monotonous())
         .key_by(|n| n % 10)
         .window(Tumbling::event_time(Duration::from_secs(1_000_000)))
@@ -265,6 +252,30 @@ fn counted(
         .sink("counts", collect.clone());
     env.execute("counted").expect("it runs");
     collect.take().into_iter().map(|(_, count)| count).collect()
+}
+
+/// Returns the environment of a job that restarts at once from its frequent checkpoints.
+fn recovering(parallelism: u32, store: &std::path::Path, restore: Restore) -> StreamEnv {
+    let mut checkpointing = Checkpointing::new(Arc::new(LocalStorage::new(store)));
+    checkpointing.restart =
+        RestartStrategy::FixedDelay { attempts: 20, delay: Duration::from_millis(1) };
+    checkpointing.restore = restore;
+
+    let mut env = StreamEnv::with_parallelism(parallelism);
+    env.settings_mut().checkpoints = Some(CheckpointSettings::every(Duration::from_millis(20)));
+    env.run_settings_mut().checkpointing = Some(checkpointing);
+    env
+}
+
+/// Returns a function that parses numbers, and panics at each 7,000th until it has failed so often.
+fn parse_with_failures(failures: u32) -> impl Fn(String) -> i64 + Clone + Send + Sync {
+    let (failed, seen) = (Arc::new(AtomicU32::new(0)), Arc::new(AtomicU64::new(0)));
+    move |number| {
+        if seen.fetch_add(1, SeqCst) % 7000 == 6999 && failed.fetch_add(1, SeqCst) < failures {
+            panic!("as planned");
+        }
+        number.parse().unwrap_or(-1)
+    }
 }
 
 #[test]
@@ -280,8 +291,30 @@ fn after_failures_nothing_is_missing_and_nothing_is_doubled() {
         assert_eq!(counts.into_values().collect::<BTreeSet<_>>(), BTreeSet::from([4000]));
     }
 
-    // No job waits for its commits, and one of a failed attempt may arrive last. So this run has its own group, and no failure.
+    // librdkafka holds a commit until it has reached the group's coordinator, also while a failed attempt closes in the background.
+    // Such a commit can follow the last one of a job that ends so soon, so this run has no failure.
     counted(&topic, 1, 0, &store.path().join("undisturbed"), Restore::Nothing);
     let group = format!("{}-0", topic.name);
     until("the group has the offset of the job", || topic.committed(&group, 0) == Some(5000));
+}
+
+#[test]
+fn after_failures_the_group_has_the_offset_of_the_job() {
+    let Some(broker) = broker() else { return };
+    let topic = Topic::new(broker, "failing-group", 1);
+    numbered(&topic, 1, 0..30_000);
+    let store = tempfile::tempdir().unwrap();
+
+    let env = recovering(1, store.path(), Restore::Nothing);
+    let source =
+        KafkaSource::string().bootstrap_servers(broker).topic(&topic.name).group_id(&topic.name);
+    env.source("numbers", source.build().unwrap())
+        .map(parse_with_failures(4))
+        .sink("out", Collect::new());
+    let job = env.start("group").unwrap();
+
+    until("the group has the offset of the job", || {
+        topic.committed(&topic.name, 0) == Some(30_000)
+    });
+    job.cancel();
 }
