@@ -66,7 +66,7 @@ impl<'a> Candidate<'a> {
     /// Returns the rows that are not deleted, with the present columns of the table.
     fn live_rows(
         &self,
-        table: &Table,
+        table: &'a Table,
         layout: &'a Layout,
     ) -> Result<impl Iterator<Item = Result<RecordBatch>> + use<'a>> {
         let mut deleted = self.positions.cloned().unwrap_or_default();

@@ -67,6 +67,17 @@ pub(super) fn take_unwritable(schema: &mut Value) -> Vec<Value> {
     taken
 }
 
+/// Returns the type of the field with this id, at any depth.
+pub(super) fn type_of(schema: &Value, id: i32) -> Option<Value> {
+    let mut found = None;
+    walk(&mut schema.clone(), &mut |node| {
+        if node["id"] == id {
+            found = Some(node["type"].clone());
+        }
+    });
+    found
+}
+
 /// Returns the ids of all UUIDs, also those in lists and maps.
 pub(super) fn uuid_ids(schema: &Value) -> Vec<i64> {
     let mut ids = Vec::new();

@@ -7,7 +7,7 @@ use arrow_array::types::{Decimal128Type, Int64Type};
 use arrow_array::{Array, ArrayRef};
 use arrow_cast::cast;
 use arrow_schema::{ArrowError, DataType};
-use iceberg::arrow::schema_to_arrow_schema;
+use iceberg::arrow::{schema_to_arrow_schema, type_to_arrow_type};
 use iceberg::spec::{DataFile, Datum, NestedFieldRef, PrimitiveLiteral, Schema};
 use tidegate_engine::error::{Error, Result};
 
@@ -44,6 +44,18 @@ impl Keys {
             _ => cast(column, &DataType::Binary),
         };
         columns.iter().map(widen).collect::<Result<_, _>>().map(Keys)
+    }
+
+    /// Returns the keys in a file. An imported one may have times in another unit than the table.
+    pub fn of_file(columns: &[ArrayRef], key: &[NestedFieldRef]) -> Result<Self> {
+        let mut columns = columns.to_vec();
+        for (column, field) in columns.iter_mut().zip(key) {
+            if column.data_type().is_temporal() {
+                let in_table = type_to_arrow_type(&field.field_type).map_err(Error::user)?;
+                *column = cast(column, &in_table).map_err(Error::user)?;
+            }
+        }
+        Keys::new(&columns).map_err(Error::user)
     }
 
     /// Returns the key of a row, in `buffer`; `None` if a part of it is null.
@@ -109,7 +121,8 @@ fn encode_bound(bound: &Datum) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use arrow_array::{Int32Array, StringArray};
+    use arrow_array::{Int32Array, StringArray, TimestampMillisecondArray};
+    use iceberg::spec::{NestedField, PrimitiveType};
     use proptest::prelude::*;
     use std::sync::Arc;
 
@@ -124,6 +137,18 @@ mod tests {
     #[test]
     fn the_encoding_is_that_of_stored_segments() {
         assert_eq!(encode(&("a\0".to_owned(), 2)), b"a\0\x01\0\0\x80\0\0\0\0\0\0\x02");
+    }
+
+    #[test]
+    fn times_in_a_file_get_the_unit_of_the_table() {
+        let column = NestedField::required(1, "at", PrimitiveType::Timestamptz.into());
+        let keys =
+            Keys::of_file(&[Arc::new(TimestampMillisecondArray::from(vec![2]))], &[column.into()]);
+
+        assert_eq!(
+            keys.unwrap().encode(0, &mut Vec::new()),
+            encode_bound(&Datum::long(2000)).as_deref()
+        );
     }
 
     const TEXT: &str = "[\0\x01a]{0,2}";

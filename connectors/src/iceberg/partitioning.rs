@@ -5,7 +5,7 @@ use super::dialect;
 use super::store::complete;
 use iceberg::io::FileIO;
 use iceberg::spec::{
-    DataFile, DataFileBuilder, FormatVersion, Literal, Manifest, ManifestContentType,
+    DataFile, DataFileBuilder, Datum, FormatVersion, Literal, Manifest, ManifestContentType,
     ManifestEntry, ManifestFile, ManifestStatus, ManifestWriterBuilder, PartitionSpec,
     PrimitiveLiteral, PrimitiveType, SchemaRef, Struct, StructType,
 };
@@ -64,6 +64,25 @@ impl Partitioning {
         widened.collect()
     }
 
+    /// Returns the description of a file whose columns may have been widened since.
+    fn with_present_types(&self, file: &DataFile) -> Result<DataFile> {
+        // The library can't read the bound of a date in a column that has become a timestamp.
+        let is_readable = |id: &i32, bound: &mut Datum| {
+            let present = self
+                .schema
+                .field_by_id(*id)
+                .and_then(|column| column.field_type.as_primitive_type());
+            *bound.data_type() != PrimitiveType::Date || present == Some(&PrimitiveType::Date)
+        };
+        let [mut lower, mut upper] = [file.lower_bounds(), file.upper_bounds()].map(Clone::clone);
+        lower.retain(is_readable);
+        upper.retain(is_readable);
+
+        let mut copy = copy_of(file);
+        copy.partition(self.widen(file.partition())).lower_bounds(lower).upper_bounds(upper);
+        copy.build().map_err(Error::internal)
+    }
+
     /// Returns a manifest, and its entry for the list of manifests.
     pub fn encode(
         &self,
@@ -94,10 +113,7 @@ impl Partitioning {
             data_file,
         } in entries
         {
-            let file = copy_of(&data_file)
-                .partition(self.widen(data_file.partition()))
-                .build()
-                .map_err(Error::internal)?;
+            let file = self.with_present_types(&data_file)?;
             let sequence = sequence_number.unwrap_or(INHERITED);
             let added = match status {
                 ManifestStatus::Added => writer.add_file(file, sequence),

@@ -42,7 +42,8 @@ impl OnLoss {
             return Ok(());
         };
 
-        // Other writers' snapshots may hide it. Appends often share a table, and a warning isn't worth its whole history.
+        // After two commits of other writers, only the whole history tells. A shared table needs it for each commit, which a mere
+        // warning isn't worth.
         let is_lost = is_rolled_back(&table.history, id, order)
             || self == OnLoss::Fail && is_rolled_back(&catalog.load_history()?, id, order);
         if is_lost { self.report(table, run, id) } else { Ok(()) }

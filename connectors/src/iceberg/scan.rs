@@ -17,6 +17,7 @@ use tidegate_engine::error::{Error, Result, catch};
 
 /// An open file. It yields the batches of all its columns, in the order of the rows.
 pub(super) struct Scan<'a> {
+    table: &'a Table,
     url: &'a str,
     chunks: Chunks,
     footer: Footer,
@@ -26,7 +27,7 @@ pub(super) struct Scan<'a> {
 }
 
 impl<'a> Scan<'a> {
-    pub fn open(table: &Table, file: &'a Listed) -> Result<Self> {
+    pub fn open(table: &'a Table, file: &'a Listed) -> Result<Self> {
         let bucket = table.store.access("read", &file.url, Ok)?;
         let url = file.url.clone();
         let fetch = move |range: Range<u64>| {
@@ -45,7 +46,7 @@ impl<'a> Scan<'a> {
             .map_err(|error| explain(&file.url, &chunks, error))?;
 
         let positions = (0..footer.arrow.schema().fields().len()).collect();
-        Ok(Scan { url: &file.url, chunks, footer, positions, next_group: 0, batches: None })
+        Ok(Scan { table, url: &file.url, chunks, footer, positions, next_group: 0, batches: None })
     }
 
     fn columns(&self) -> &Fields {
@@ -87,8 +88,9 @@ impl<'a> Scan<'a> {
 
     fn find(&self, column: &NestedFieldRef) -> Result<usize> {
         // Files that were written for another purpose, and added later, have no ids.
-        let is_wanted = |field: &FieldRef| {
-            id_of(field).map_or(*field.name() == column.name, |id| *id == column.id.to_string())
+        let is_wanted = |field: &FieldRef| match id_of(field) {
+            Some(id) => *id == column.id.to_string(),
+            None => self.table.imported_names(column).contains(field.name()),
         };
         self.columns()
             .iter()

@@ -7,12 +7,13 @@ use super::store::{Credentials, Store};
 use crate::files::source::objects::is_object;
 use crate::kit::bucket::explained;
 use iceberg::spec::{
-    FormatVersion, ManifestEntry, ManifestFile, ManifestList, PartitionSpec, TableMetadata,
+    FormatVersion, ManifestEntry, ManifestFile, ManifestList, NestedField, PartitionSpec,
+    TableMetadata,
 };
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 use tidegate_engine::error::{Error, ErrorKind, Result};
 
@@ -123,15 +124,12 @@ impl Table {
 
     /// Returns the current schema as the catalog has it.
     pub fn schema(&self) -> Value {
-        self.schema_with_id(self.metadata.current_schema_id())
-    }
-
-    fn schema_with_id(&self, id: i32) -> Value {
+        let id = self.metadata.current_schema_id();
         let has_id = |schema: &&Value| schema["schema-id"].as_i64().unwrap_or(0) == i64::from(id);
         self.schemas.iter().find(has_id).cloned().unwrap_or_default()
     }
 
-    /// Returns a partitioning with the newest schema that has its columns.
+    /// Returns a partitioning with the current schema, to which it adds the dropped columns that it needs.
     pub fn partitioning(&self, id: i32) -> Result<Partitioning> {
         let spec = self.metadata.partition_spec_by_id(id).ok_or_else(|| {
             Error::user(format_args!(
@@ -140,16 +138,34 @@ impl Table {
             ))
         })?;
 
-        let current = self.metadata.current_schema_id();
-        let fitting = self.metadata.schemas_iter().filter(|schema| {
-            spec.fields().iter().all(|field| schema.field_by_id(field.source_id).is_some())
+        let mut schema = self.schema();
+        let sources: BTreeSet<_> = spec.fields().iter().map(|field| field.source_id).collect();
+        if let Some(columns) = schema["fields"].as_array_mut() {
+            columns.extend(sources.into_iter().filter_map(|id| self.dropped_column(id)));
+        }
+        Partitioning::new(schema, PartitionSpec::clone(spec))
+    }
+
+    /// Returns the last form of a column, if it was dropped. Its name may be in use again.
+    fn dropped_column(&self, id: i32) -> Option<Value> {
+        if self.metadata.current_schema().field_by_id(id).is_some() {
+            return None;
+        }
+
+        let forms = self.schemas.iter().filter_map(|schema| {
+            Some((schema["schema-id"].as_i64(), dialect::type_of(schema, id)?))
         });
-        let newest =
-            fitting.map(|schema| schema.schema_id()).max_by_key(|id| (*id == current, *id));
-        Partitioning::new(
-            self.schema_with_id(newest.unwrap_or(current)),
-            PartitionSpec::clone(spec),
-        )
+        let (_, last) = forms.max_by_key(|(schema, _)| *schema)?;
+        Some(json!({ "id": id, "name": format!("_dropped_{id}"), "required": false, "type": last }))
+    }
+
+    /// Returns the names that a column has in files without ids.
+    pub fn imported_names(&self, column: &NestedField) -> Vec<String> {
+        let Some(Value::Array(mapping)) = self.property("schema.name-mapping.default") else {
+            return vec![column.name.clone()];
+        };
+        let entry = mapping.iter().find(|entry| entry["field-id"] == column.id);
+        entry.and_then(|entry| Vec::deserialize(&entry["names"]).ok()).unwrap_or_default()
     }
 
     /// Returns the requirement that no other snapshot has come first.

@@ -15,7 +15,7 @@ use super::table::Table;
 use crate::kit::advice::READ_AGAIN;
 use iceberg::spec::{DataFile, NestedFieldRef};
 use std::collections::{HashMap, HashSet};
-use tidegate_engine::error::{Error, Result};
+use tidegate_engine::error::Result;
 use tidegate_engine::sync::Mutex;
 
 /// The keys that a snapshot changes.
@@ -51,7 +51,7 @@ impl<'a> Changed<'a> {
         let mut position = 0;
 
         scan.read(key, |columns| {
-            let keys = Keys::new(columns).map_err(Error::user)?;
+            let keys = Keys::of_file(columns, key)?;
             for row in 0..columns[0].len() {
                 if keys.encode(row, &mut buffer).is_some_and(|key| self.keys.contains(key)) {
                     found.insert(position);
@@ -140,8 +140,9 @@ impl<'a, 't> Removal<'a, 't> {
         let deleted = Mutex::new(&mut self.deleted);
         in_parallel(&shared, |listed| {
             deletes::read(self.table, listed, |url, row| {
-                if let Some(file) =
-                    self.staying.get(url).filter(|file| deletes::applies(listed, file, row))
+                if let Some(file) = self.staying.get(url)
+                    && file.partition == listed.partition
+                    && deletes::applies(listed, file, row)
                 {
                     deleted.lock().entry(&file.url).or_default().insert(row as usize);
                 }

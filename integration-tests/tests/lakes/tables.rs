@@ -4,7 +4,7 @@ use crate::iceberg::TABLE;
 use crate::lake::{Lake, RECORDS, RECOVERING, Refusal, assert_fails};
 use crate::upserts::{apply, orders};
 use integration_tests::cluster::signal;
-use integration_tests::processes::run_command;
+use integration_tests::processes::{Running, run_command};
 use integration_tests::until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -66,6 +66,24 @@ fn odd_partitions_and_the_newest_types_are_written() {
 
     create(&lake, "filled", &[json!({ "name": "text", "type": "variant" })], &[]);
     lake.run("--to=iceberg=@.filled").is_refused(&["can't write the column 'text'", "variant"]);
+}
+
+#[test]
+fn manifests_are_merged_after_a_date_has_become_a_timestamp() {
+    let Some(lake) = Lake::new() else { return };
+    create(&lake, "rows", &[json!({ "name": "text", "type": "date" })], &[]);
+    write(&lake, "rows", 0, "2026-03-01");
+
+    lake.python(
+        "schema = metadata('@.rows')['schemas'][0]
+         schema['fields'][2]['type'] = 'timestamp'
+         updates = [{'action': 'add-schema', 'schema': schema}, {'action': 'set-current-schema', 'schema-id': -1}]
+         rest('/@/tables/rows', {'requirements': [], 'updates': updates})",
+    );
+    for id in 1..4 {
+        write(&lake, "rows", id, "2026-03-01T12:00:00");
+    }
+    assert_eq!(lake.python("show(java('@.rows', 'id'))"), "0 1 2 3");
 }
 
 #[test]
@@ -191,6 +209,31 @@ fn rows_that_a_rollback_has_taken_are_written_again_or_named() {
     roll_back(&lake, &snapshots[1]);
     lake.finish(&resume);
     lake.assert_whole(TABLE, RECORDS);
+}
+
+#[test]
+fn a_rollback_stops_a_running_job_that_may_write_rows_again() {
+    let Some(lake) = Lake::new() else { return };
+    lake.finish(&format!("--to={TABLE} --records=1"));
+
+    fs::create_dir(lake.path("in")).unwrap();
+    let add_row = |id: u32| {
+        fs::write(lake.path("new"), format!("id,part,text\n{id},0,a\n")).unwrap();
+        fs::rename(lake.path("new"), lake.path(&format!("in/{id}.csv"))).unwrap();
+    };
+    add_row(1);
+
+    let mut job = lake.job(&format!(
+        "--from=csv=in --follow --to={TABLE} --parallelism=1 --roll-ms=1 --again {RECOVERING}"
+    ));
+    let log = fs::File::create(lake.path("log")).unwrap();
+    let _running = Running(job.stderr(log).spawn().unwrap());
+    until("it has committed", || snapshots(&lake).len() == 2);
+
+    roll_back(&lake, &snapshots(&lake)[0]);
+    add_row(2);
+    until("it fails", || fs::read_to_string(lake.path("log")).unwrap().contains("current again"));
+    lake.assert_whole(TABLE, 1);
 }
 
 #[test]

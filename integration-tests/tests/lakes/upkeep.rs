@@ -139,6 +139,42 @@ fn files_without_ids_keep_no_others_from_being_merged() {
 }
 
 #[test]
+fn an_imported_file_is_searched_by_the_name_that_its_key_had() {
+    let Some(lake) = Lake::new() else { return };
+    lake.python(
+        "catalog().create_namespace('@')
+         pq.write_table(rows := pa.table({'number': [1, 2], 'customer': [0, 0], 'cents': [0, 0]}), 'lake/@/0', filesystem=s3)
+         table = catalog().create_table('@.orders', rows.schema)
+         table.add_files(['s3://lake/@/0'])
+         table.update_schema().rename_column('number', 'id').commit()",
+    );
+    apply(&lake, "", &[(1, None)]).well();
+    assert_eq!(orders(&lake), "2 0 0");
+}
+
+#[test]
+fn files_of_a_dropped_partition_are_compacted_with_widened_columns() {
+    let Some(lake) = Lake::new() else { return };
+    lake.python(
+        "from pyiceberg.types import LongType
+         catalog().create_namespace('@')
+         rows = pa.table({'id': [1, 2, 3], 'customer': pa.array([0] * 3, 'int32'), 'cents': [0] * 3, 'region': ['north'] * 3})
+         table = catalog().create_table('@.orders', rows.schema)
+         table.update_spec().add_identity('region').commit()
+         table.append(rows)
+         table.update_spec().remove_field('region').commit()
+         table.update_schema().delete_column('region').update_column('customer', LongType()).commit()",
+    );
+    apply(&lake, "", &[(1, None), (2, None)]).well();
+    apply(&lake, "", &[(3, Some(7))]).well();
+
+    assert_eq!(
+        lake.python("show(metadata('@.orders')['snapshots'][-1]['summary']['total-records'])"),
+        "1"
+    );
+}
+
+#[test]
 fn merged_manifests_keep_the_ids_of_their_rows() {
     let Some(lake) = Lake::new() else { return };
     lake.python(
