@@ -47,6 +47,9 @@ struct Arguments {
     publication: Option<String>,
     #[arg(long, default_value = "orders")]
     table: Vec<String>,
+    /// The end of the names of a mirror's copies
+    #[arg(long, default_value = "copy")]
+    suffix: String,
     /// Read this topic, as Avro if there is a registry
     #[arg(long)]
     topic: Option<String>,
@@ -238,7 +241,7 @@ impl Arguments {
                 .partition_custom(|change, _| change.key as u32)
                 .boxed();
             if position == number {
-                items.sink(name, self.copy(&format!("{name}_copy"), &self.key[0]));
+                items.sink(name, self.copy(&format!("{name}_{}", self.suffix), &self.key[0]));
             } else {
                 items.sink("table", self.lake());
             }

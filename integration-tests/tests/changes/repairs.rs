@@ -36,6 +36,27 @@ fn needs_owner(shop: &Shop, statements: &str, event: &str) {
     mirror(shop, "--owns");
 }
 
+/// Lets a mirror die after its repair has read all rows, and before it deletes the others.
+fn die_before_sweep(shop: &Shop, options: &str) {
+    let mut command = shop.job(&format!("{MIRROR} --owns {options}"));
+    let mut dying = shop.spawn(command.env("FAILPOINTS", "postgres_source::after_stage=3*exit"));
+    let status = dying.0.wait().expect("it is a child");
+    assert_eq!(status.code(), None, "{}", shop.read("stderr"));
+}
+
+/// Truncates the table, and kills its job while the sweep of the copy waits in a checkpoint.
+fn leave_sweep_waiting(shop: &Shop, mut job: Running) {
+    let mut blocker = shop.client();
+    blocker.batch_execute("BEGIN; SELECT FROM t_copy FOR UPDATE").expect("the copy exists");
+
+    shop.sql("TRUNCATE t");
+    shop.until_true(
+        &mut job,
+        "bool_or(NOT granted) FROM pg_locks WHERE locktype = 'transactionid'",
+    );
+    drop(job);
+}
+
 #[test]
 fn a_truncation_empties_only_a_copy_that_the_job_owns() {
     let Some(shop) = Shop::new(0) else { return };
@@ -108,10 +129,7 @@ fn a_repair_survives_an_upgrade_of_its_sink() {
     mirror(&shop, "");
     shop.sql("INSERT INTO t_copy VALUES (9, 9)");
 
-    // It dies after it has read all rows, and before it deletes the others.
-    let mut command = shop.job(&format!("{MIRROR} --owns --read-first=1"));
-    let mut dying = shop.spawn(command.env("FAILPOINTS", "postgres_source::after_stage=3*exit"));
-    assert_eq!(dying.0.wait().unwrap().code(), None, "{}", shop.read("stderr"));
+    die_before_sweep(&shop, "--read-first=1");
     shop.assert_fails(start(&shop, ""), &["during a repair", ".owns_table()"]);
 
     // No row was noted under this key, so the old reading would delete them all.
@@ -124,21 +142,44 @@ fn a_repair_survives_an_upgrade_of_its_sink() {
 fn a_sweep_that_waits_in_a_checkpoint_still_needs_its_owner() {
     let Some(shop) = Shop::new(0) else { return };
     shop.sql(ITEMS);
-    let mut job = mirror(&shop, "--owns");
-
-    let mut blocker = shop.client();
-    blocker.batch_execute("BEGIN; SELECT FROM t_copy FOR UPDATE").unwrap();
-    shop.sql("TRUNCATE t");
-    shop.until_true(
-        &mut job,
-        "bool_or(NOT granted) FROM pg_locks WHERE locktype = 'transactionid'",
-    );
-    drop(job);
-    drop(blocker);
+    leave_sweep_waiting(&shop, mirror(&shop, "--owns"));
 
     shop.assert_fails(start(&shop, ""), &["waits in the checkpoint", ".owns_table()"]);
     assert_eq!(shop.sql("SELECT count(*) FROM t_copy"), "4");
     mirror(&shop, "--owns");
+}
+
+#[test]
+fn a_sweep_that_waits_spares_a_table_that_its_sink_has_left() {
+    let Some(shop) = Shop::new(0) else { return };
+    shop.sql(&format!("{ITEMS}; CREATE TABLE t_new (LIKE t INCLUDING ALL)"));
+    leave_sweep_waiting(&shop, mirror(&shop, "--owns"));
+
+    shop.sql("INSERT INTO t VALUES (7)");
+    let mut job = start(&shop, "--owns --suffix=new");
+    shop.until_true(&mut job, "count(*) = 1 FROM t_new");
+    assert_eq!(shop.sql("SELECT count(*) FROM t_copy"), "4");
+    assert!(shop.read("stderr").contains("unfinished"));
+}
+
+#[test]
+fn a_planned_repair_warns_of_a_copy_that_has_lost_its_owner() {
+    let Some(shop) = Shop::new(0) else { return };
+    shop.sql(&format!("{ITEMS}; CREATE UNIQUE INDEX ON t_copy (n)"));
+    mirror(&shop, "");
+    shop.sql("INSERT INTO t_copy VALUES (9, 9)");
+
+    // The other key takes the copy out of the first repair, and plans a second one.
+    die_before_sweep(&shop, "--read-first=1");
+    die_before_sweep(&shop, "--key=n");
+
+    let mut job = start(&shop, "");
+    shop.until(&mut job, "it warns", || shop.read("stderr").contains("leaves deleted rows"));
+    shop.catch_up(&mut job);
+    assert!(!shop.is_mirrored("t"));
+
+    drop(job);
+    mirror(&shop, "--owns --read-first=2");
 }
 
 #[test]
@@ -189,6 +230,30 @@ fn values_that_change_outside_of_the_log_are_read_again() {
 }
 
 #[test]
+fn values_are_read_again_when_their_type_spells_them_differently() {
+    let Some(shop) = Shop::new(0) else { return };
+    shop.sql(&format!(
+        "{ITEMS}; ALTER TABLE t REPLICA IDENTITY FULL; CREATE TYPE pair AS (a int, b int); CREATE TYPE mood AS ENUM ('sad');
+         CREATE TYPE moods AS RANGE (subtype = mood)"
+    ));
+
+    for (statement, note) in [
+        ("TABLE t ALTER note TYPE moods USING '[sad,)'", "[sad,)"),
+        ("TYPE mood RENAME VALUE 'sad' TO 'blue'", "[blue,)"),
+        ("TABLE t ALTER note TYPE cidr USING '10.0.0.1/32'", "10.0.0.1/32"),
+        ("TABLE t ALTER note TYPE inet", "10.0.0.1"),
+        ("TABLE t ALTER note TYPE pair USING '(1,2)'", "(1,2)"),
+        ("TYPE pair DROP ATTRIBUTE a", "(2)"),
+    ] {
+        shop.sql(&format!("ALTER {statement}"));
+        shop.until_true(
+            &mut start(&shop, ""),
+            &format!("count(*) = 4 FROM t_copy WHERE note = '{note}'"),
+        );
+    }
+}
+
+#[test]
 fn harmless_changes_stop_no_job_and_repeat_no_row() {
     let Some(shop) = Shop::new(0) else { return };
     shop.sql(&PARTITIONS.replace("note text", "note varchar(40)"));
@@ -213,6 +278,62 @@ fn harmless_changes_stop_no_job_and_repeat_no_row() {
 
     shop.sql("GRANT SELECT (id, n, note) ON t TO PUBLIC");
     shop.await_confirmation(&mut shop.start("any --table=t"));
+}
+
+#[test]
+fn maintenance_that_resembles_a_loss_stops_no_job() {
+    let Some(shop) = Shop::on_version_18(0) else { return };
+    shop.sql(&format!(
+        "{PARTITIONS}; CREATE TABLE t2 PARTITION OF t DEFAULT; ALTER TABLE t2 REPLICA IDENTITY FULL;
+         CREATE TABLE u (id bigint PRIMARY KEY, n int); INSERT INTO u VALUES (1); GRANT SELECT (id, n) ON u TO pg_monitor;
+         CREATE PUBLICATION shop FOR TABLES IN SCHEMA public WITH (publish_via_partition_root)"
+    ));
+    let mut client = shop.client();
+
+    for statements in [
+        "SET allow_in_place_tablespaces = on; CREATE TABLESPACE cold LOCATION ''",
+        "ALTER TABLE t0 SET TABLESPACE cold; REVOKE ALL ON u FROM PUBLIC",
+        "ALTER TABLE t ALTER n TYPE int; ALTER TABLE t ADD CHECK (n >= 0)",
+        "ALTER TABLE u ADD tag uuid DEFAULT gen_random_uuid(); ALTER TABLE u ALTER tag SET NOT NULL",
+        "ALTER PUBLICATION shop ADD TABLE u",
+    ] {
+        statements.split(';').for_each(|statement| client.batch_execute(statement).unwrap());
+        let mut job = shop.start("any --table=t --table=u");
+        shop.catch_up(&mut job);
+        assert!(job.0.try_wait().unwrap().is_none(), "{statements}");
+    }
+}
+
+#[test]
+fn rows_arrive_that_were_loaded_outside_of_the_log() {
+    let Some(shop) = Shop::new(0) else { return };
+    shop.sql(&format!(
+        "{PARTITIONS}; CREATE TABLE year (LIKE t) PARTITION BY RANGE (id); ALTER TABLE year REPLICA IDENTITY FULL;
+         CREATE TABLE month PARTITION OF year DEFAULT; ALTER TABLE month REPLICA IDENTITY FULL; INSERT INTO year VALUES (20)"
+    ));
+    mirror(&shop, "");
+
+    for statements in [
+        "ALTER TABLE t ATTACH PARTITION year DEFAULT",
+        "ALTER TABLE t DETACH PARTITION year; INSERT INTO year VALUES (21); ALTER TABLE t ATTACH PARTITION year DEFAULT",
+        "ALTER TABLE month SET UNLOGGED; INSERT INTO t VALUES (22); ALTER TABLE month SET LOGGED",
+    ] {
+        shop.sql(statements);
+        mirror(&shop, "--keep-partitions");
+    }
+}
+
+#[test]
+fn a_partition_leaves_the_publication_with_its_parent() {
+    let Some(shop) = Shop::new(0) else { return };
+    shop.sql(&format!(
+        "{ITEMS}; CREATE TABLE root (LIKE t INCLUDING ALL) PARTITION BY RANGE (id); ALTER TABLE root ATTACH PARTITION t DEFAULT;
+         CREATE PUBLICATION shop FOR TABLE root"
+    ));
+    mirror(&shop, "");
+
+    let gap = "ALTER PUBLICATION shop DROP TABLE root; DELETE FROM t WHERE id = 1; ALTER PUBLICATION shop ADD TABLE root";
+    needs_owner(&shop, gap, "has left");
 }
 
 #[test]
@@ -248,7 +369,7 @@ fn partitions_come_and_go() {
 fn changes_that_a_publication_has_left_out_are_a_gap() {
     let Some(shop) = Shop::on_version_18(0) else { return };
     shop.sql(&format!("{ITEMS}; CREATE PUBLICATION shop FOR TABLES IN SCHEMA public WITH (publish = 'insert, update, delete', publish_via_partition_root)"));
-    shop.sql("INSERT INTO t SELECT generate_series(5, 9); CREATE TABLE root (LIKE t INCLUDING ALL) PARTITION BY RANGE (id)");
+    shop.sql("INSERT INTO t SELECT generate_series(5, 9); CREATE SCHEMA other; CREATE TABLE root (LIKE t INCLUDING ALL) PARTITION BY RANGE (id)");
     mirror(&shop, "");
 
     for (away, back, event) in [
@@ -278,5 +399,8 @@ fn changes_that_a_publication_has_left_out_are_a_gap() {
             event,
         );
     }
+
+    let moved = "ALTER TABLE t SET SCHEMA other; DELETE FROM other.t WHERE id = 9; ALTER TABLE other.t SET SCHEMA public";
+    needs_owner(&shop, moved, "has left");
     needs_owner(&shop, "TRUNCATE t", "was truncated");
 }

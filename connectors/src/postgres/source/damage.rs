@@ -1,7 +1,8 @@
 //! Compares two definitions of a table, and tells in which ways its copies may differ from it now.
 
 use super::Settings;
-use super::definition::{Definition, Identity, NeededColumn};
+use super::definition::{Definition, NeededColumn, Part};
+use super::position::TablePosition;
 use super::table::Table;
 use crate::kit::advice::RENAME_FIELD;
 use crate::postgres::connection::Session;
@@ -9,22 +10,25 @@ use crate::postgres::failure::Failure;
 use crate::postgres::shape::RowType;
 
 /// `ATTACH PARTITION` writes the rows of the columns again, which `CREATE TABLE` has written with the same command as the type.
-const HAS_BROUGHT_ROWS: &str = "
-    SELECT CASE WHEN bool_or(a.xmin = t.xmin AND a.cmin = t.cmin) THEN false ELSE pg_relation_size($1::oid) > 0 END
+const WAS_CREATED_IN_PLACE: &str = "
+    SELECT bool_or(a.xmin = t.xmin AND a.cmin = t.cmin)
     FROM pg_attribute a JOIN pg_type t ON typrelid = attrelid WHERE attrelid = $1 AND attnum > 0";
 
-/// A truncation forgets the number of rows, and gives the next file to an index or to the long values. A rewrite counts the rows,
-/// and first spends two ids on the types of its temporary table.
+const HAS_ROWS: &str = "SELECT pg_relation_size($1::oid) > 0";
+
+/// A truncation gives the next file to an index or to the long values. A rewrite first spends two ids on the types of its temporary
+/// table.
 const WAS_TRUNCATED: &str = "
     SELECT EXISTS (
         SELECT FROM pg_class next WHERE next.relfilenode::int8 = c.relfilenode::int8 + 1
             AND (next.oid = c.reltoastrelid OR next.oid IN (SELECT indexrelid FROM pg_index WHERE indrelid = c.oid)))
-        OR reltuples < 0 AND NOT EXISTS (SELECT FROM pg_attribute a WHERE attrelid = c.oid AND a.xmin = c.xmin)
     FROM pg_class c WHERE oid = $1";
 
-/// Tells whether the user may look at rows, and the last change of a table has altered no column.
-const HAS_SAME_COLUMNS: &str = "
-    SELECT has_table_privilege(oid, 'SELECT') AND NOT EXISTS (SELECT FROM pg_attribute a WHERE attrelid = c.oid AND a.xmin = c.xmin)
+/// Tells whether the user may look at rows, and neither a truncation, which forgets their number, nor an altered column explains a
+/// new file.
+const IS_UNEXPLAINED: &str = "
+    SELECT has_table_privilege(oid, 'SELECT') AND reltuples >= 0
+        AND NOT EXISTS (SELECT FROM pg_attribute a WHERE attrelid = c.oid AND age(a.xmin) <= age(c.xmin))
     FROM pg_class c WHERE oid = $1";
 
 #[derive(Clone, Copy, PartialEq)]
@@ -48,13 +52,23 @@ pub(super) struct Damage {
     pub reason: String,
 }
 
-/// Returns the damage of a table that has another identity.
-pub(super) fn of_identity(old: &Identity, table: &Table) -> Option<Damage> {
+/// Returns the damage of a table that has another identity, or has left its publication.
+pub(super) fn of_identity(
+    known: &TablePosition,
+    table: &Table,
+    new: &Definition,
+) -> Option<Damage> {
+    let old = &known.identity;
+    let has_left = match &known.definition {
+        Some(old) => !new.has_stayed_published(old),
+        None => old.membership != table.identity.membership,
+    };
+
     let (kind, event) = if old.oid != table.identity.oid {
         (Kind::Replacement, "was replaced by another one")
     } else if old.key != table.identity.key {
         (Kind::Replacement, "has another primary key")
-    } else if old.membership != table.identity.membership {
+    } else if has_left {
         (Kind::Gap, "has left the publication")
     } else {
         return None;
@@ -118,14 +132,6 @@ impl Comparison<'_> {
             );
         }
 
-        if old.route != new.route {
-            self.add(
-                Kind::Gap,
-                table.identity.membership.is_none(),
-                format!("the table '{}' has left the publication", table.name),
-            );
-        }
-
         // Attaching a table and detaching it again writes the rows of all its columns, and changes no value in them.
         let is_touched = |(number, old): (&i16, &NeededColumn)| {
             new.columns.get(number).is_some_and(|new| {
@@ -135,7 +141,9 @@ impl Comparison<'_> {
         if old.writer != new.writer && old.columns.iter().all(is_touched) && !self.is_rewritten() {
             self.add(
                 Kind::Gap,
-                old.columns.len() > 1 && new.may_have_root,
+                old.columns.len() > 1
+                    && new.may_have_root
+                    && !new.columns.values().all(|column| column.has_grants),
                 format!(
                     "the table '{}' may have been a partition of another one for a while",
                     table.name
@@ -160,7 +168,10 @@ impl Comparison<'_> {
             (true, format!("the value '{label}' of {column} was renamed"))
         } else if old.version != new.version && self.is_rewritten() {
             // A wider type keeps the values, but a rewrite with the same type has no other purpose than to change them.
-            (old.version.content == new.version.content, format!("{column} was rewritten"))
+            let is_certain = old.version.content == new.version.content && !new.has_grants;
+            (is_certain, format!("{column} was rewritten"))
+        } else if old.spelling != new.spelling {
+            (false, format!("{column} has another type"))
         } else if old.name != new.name {
             return self.add(Kind::Values, false, format!("{column} was '{}' before", old.name));
         } else {
@@ -199,37 +210,56 @@ impl Comparison<'_> {
         };
 
         for (oid, part) in &old.parts {
-            match new.parts.get(oid).filter(|new| new.attached_by == part.attached_by) {
+            match new.parts.get(oid).filter(|new| new.path == part.path) {
                 None => {
                     self.add(Kind::Partition, true, describe(&part.name, "dropped or detached"))
                 }
-                Some(new) if new.file != part.file => {
-                    let is_certain = ask(session, WAS_TRUNCATED, *oid)?;
-                    self.add(
-                        Kind::Partition,
-                        is_certain,
-                        describe(&part.name, if is_certain { "truncated" } else { "rewritten" }),
-                    );
+                Some(new) if new.file == part.file => {}
+                Some(_) if self.was_truncated(session, *oid)? => {
+                    self.add(Kind::Partition, true, describe(&part.name, "truncated"))
                 }
-                Some(_) => {}
+                Some(_) => self.add_rewritten_partition(describe(&part.name, "rewritten")),
             }
         }
 
         for (oid, part) in &new.parts {
-            let is_new = old.parts.get(oid).is_none_or(|old| old.attached_by != part.attached_by);
+            let is_new = old.parts.get(oid).is_none_or(|old| old.path != part.path);
             // A table begins with the file of its own id.
             if is_new && part.file != *oid {
-                self.add(
-                    Kind::Partition,
-                    false,
-                    describe(&part.name, "truncated or rewritten before the job saw it"),
-                );
+                self.add_rewritten_partition(describe(
+                    &part.name,
+                    "truncated or rewritten before the job saw it",
+                ));
             }
-            if is_new && ask(session, HAS_BROUGHT_ROWS, *oid)? {
+            if is_new && self.was_attached(session, part)? && ask(session, HAS_ROWS, *oid)? {
                 self.add(Kind::Values, false, describe(&part.name, "attached with rows"));
             }
         }
         Ok(())
+    }
+
+    fn add_rewritten_partition(&mut self, reason: String) {
+        // An archive ignores lost rows, but needs those that were loaded while the partition was unlogged.
+        let kind = if self.settings.keeps_partitions { Kind::Values } else { Kind::Partition };
+        self.add(kind, false, reason);
+    }
+
+    /// Returns `true` if a new partition, or a new one above it, may have been a table of its own.
+    fn was_attached(&self, session: &mut Session, part: &Part) -> Result<bool, Failure> {
+        for step @ (oid, _) in &part.path {
+            let is_known = self.old.parts.values().any(|old| old.path.contains(step));
+            if !is_known && !ask(session, WAS_CREATED_IN_PLACE, *oid)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn was_truncated(&self, session: &mut Session, oid: u32) -> Result<bool, Failure> {
+        // A move to another tablespace gives out files in the same order.
+        let [old, new] =
+            [self.old, self.new].map(|all| all.parts.get(&oid).map(|part| part.tablespace));
+        Ok(old == new && ask(session, WAS_TRUNCATED, oid)?)
     }
 
     fn compare_files(&mut self, session: &mut Session) -> Result<(), Failure> {
@@ -239,7 +269,7 @@ impl Comparison<'_> {
             return Ok(());
         }
 
-        if ask(session, WAS_TRUNCATED, identity.oid)? {
+        if self.was_truncated(session, identity.oid)? {
             if !self.new.logs_truncation {
                 self.add(Kind::Truncation, true, format!("the table '{name}' was truncated"));
             }
@@ -252,7 +282,7 @@ impl Comparison<'_> {
             self.table.in_statement()
         );
         let is_certain = identity.membership.is_none()
-            && ask(session, HAS_SAME_COLUMNS, identity.oid)?
+            && ask(session, IS_UNEXPLAINED, identity.oid)?
             && ask(session, &has_new_rows, identity.oid)?;
         let event = if is_certain { "was unlogged for a while" } else { "was rewritten" };
         self.add(Kind::Gap, is_certain, format!("the table '{name}' {event}"));

@@ -46,7 +46,7 @@ impl Look {
         let mut has_changed = false;
         for (number, known) in known.iter().enumerate() {
             let (table, new) = (&look.catalog.tables[number], &look.definitions[number]);
-            let mut found = Vec::from_iter(damage::of_identity(&known.identity, table));
+            let mut found = Vec::from_iter(damage::of_identity(known, table, new));
             if let Some(old) =
                 known.definition.as_ref().filter(|_| known.identity.oid == table.identity.oid)
             {
@@ -88,10 +88,9 @@ impl Look {
     fn has_other_publication(&self, known: &[TablePosition]) -> bool {
         known.iter().zip(&self.catalog.tables).zip(&self.definitions).any(
             |((known, table), new)| {
-                let has_same_route = known
-                    .definition
-                    .as_ref()
-                    .is_none_or(|old| old.publication == new.publication && old.route == new.route);
+                let has_same_route = known.definition.as_ref().is_none_or(|old| {
+                    old.publication == new.publication && new.has_stayed_published(old)
+                });
                 !has_same_route || known.identity != table.identity || !table.logs_keys
             },
         )

@@ -157,6 +157,9 @@ impl Repair {
             return Ok(());
         }
         reading.members.retain(|uid, identity| present.get(uid) == Some(identity));
+        if reading.members == present {
+            return Ok(());
+        }
 
         for name in &reading.tables & &receivers.tables {
             let Some(table) = position.tables.iter().position(|table| table.name == name) else {
