@@ -334,6 +334,12 @@ fn a_partition_leaves_the_publication_with_its_parent() {
 
     let gap = "ALTER PUBLICATION shop DROP TABLE root; DELETE FROM t WHERE id = 1; ALTER PUBLICATION shop ADD TABLE root";
     needs_owner(&shop, gap, "has left");
+
+    // An entry of its own takes precedence over that of its parent.
+    shop.sql("ALTER PUBLICATION shop ADD TABLE t WHERE (id > 2)");
+    shop.sql("DELETE FROM t WHERE id = 2");
+    shop.sql("ALTER PUBLICATION shop SET TABLE root, t");
+    mirror(&shop, "--owns");
 }
 
 #[test]
@@ -349,7 +355,7 @@ fn partitions_come_and_go() {
     drop(job);
 
     shop.sql("ALTER TABLE t2 REPLICA IDENTITY FULL");
-    needs_owner(&shop, "TRUNCATE t0", "'t0' of 't' was truncated");
+    needs_owner(&shop, "TRUNCATE t0; REINDEX TABLE t0", "'t0' of 't' was truncated");
     needs_owner(&shop, "ALTER TABLE t DETACH PARTITION t1", "'t1' of 't' was dropped or detached");
     shop.sql("ALTER TABLE t ATTACH PARTITION t1 DEFAULT");
     mirror(&shop, "");

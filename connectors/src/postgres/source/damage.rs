@@ -18,10 +18,15 @@ const HAS_ROWS: &str = "SELECT pg_relation_size($1::oid) > 0";
 
 /// A truncation gives the next file to an index or to the long values. A rewrite first spends two ids on the types of its temporary
 /// table.
-const WAS_TRUNCATED: &str = "
+const HAS_ADJACENT_FILES: &str = "
     SELECT EXISTS (
         SELECT FROM pg_class next WHERE next.relfilenode::int8 = c.relfilenode::int8 + 1
             AND (next.oid = c.reltoastrelid OR next.oid IN (SELECT indexrelid FROM pg_index WHERE indrelid = c.oid)))
+    FROM pg_class c WHERE oid = $1";
+
+/// A truncation also forgets the number of rows, but so does the rewrite of an empty table.
+const HAS_LOST_ITS_COUNT: &str = "
+    SELECT reltuples < 0 AND NOT EXISTS (SELECT FROM pg_attribute a WHERE attrelid = c.oid AND age(a.xmin) <= age(c.xmin))
     FROM pg_class c WHERE oid = $1";
 
 /// Tells whether the user may look at rows, and neither a truncation, which forgets their number, nor an altered column explains a
@@ -64,16 +69,19 @@ pub(super) fn of_identity(
         None => old.membership != table.identity.membership,
     };
 
-    let (kind, event) = if old.oid != table.identity.oid {
-        (Kind::Replacement, "was replaced by another one")
+    let (kind, is_certain, event) = if old.oid != table.identity.oid {
+        (Kind::Replacement, true, "was replaced by another one")
     } else if old.key != table.identity.key {
-        (Kind::Replacement, "has another primary key")
+        (Kind::Replacement, true, "has another primary key")
     } else if has_left {
-        (Kind::Gap, "has left the publication")
+        (Kind::Gap, true, "has left the publication")
+    } else if old.membership != table.identity.membership {
+        // Without an entry of its own it could be unlogged, and one in between may have filtered its rows.
+        (Kind::Gap, false, "has another entry in the publication")
     } else {
         return None;
     };
-    Some(Damage { kind, is_certain: true, reason: format!("the table '{}' {event}", table.name) })
+    Some(Damage { kind, is_certain, reason: format!("the table '{}' {event}", table.name) })
 }
 
 /// The comparison of two definitions of the same table.
@@ -256,10 +264,20 @@ impl Comparison<'_> {
     }
 
     fn was_truncated(&self, session: &mut Session, oid: u32) -> Result<bool, Failure> {
+        let Comparison { old, new, table, .. } = *self;
         // A move to another tablespace gives out files in the same order.
-        let [old, new] =
-            [self.old, self.new].map(|all| all.parts.get(&oid).map(|part| part.tablespace));
-        Ok(old == new && ask(session, WAS_TRUNCATED, oid)?)
+        let tablespace = |of: &Definition| of.parts.get(&oid).map(|part| part.tablespace);
+        if tablespace(old) != tablespace(new) {
+            return Ok(false);
+        }
+        if ask(session, HAS_ADJACENT_FILES, oid)? {
+            return Ok(true);
+        }
+
+        // Other sessions may have taken ids in between. The count is weaker evidence: it doesn't show that the log has a truncation.
+        let may_use_count =
+            if table.is_partitioned { old.writer == new.writer } else { !new.logs_truncation };
+        Ok(may_use_count && old.columns == new.columns && ask(session, HAS_LOST_ITS_COUNT, oid)?)
     }
 
     fn compare_files(&mut self, session: &mut Session) -> Result<(), Failure> {

@@ -3,7 +3,7 @@
 use super::Settings;
 use super::catalog::Catalog;
 use super::replica_identity::{UNLESS_SUBSCRIBED, WITH_GENERATED, publish_generated};
-use crate::kit::advice::PUBLICATION;
+use crate::kit::advice::{PUBLICATION, READ_AGAIN};
 use crate::postgres::connection::Session;
 use crate::postgres::failure::Failure;
 use crate::postgres::statements::quote;
@@ -64,7 +64,7 @@ fn missing_statement(
     }
     if !is_whole {
         let reason = format!(
-            "the publication '{name}' leaves out rows, columns or kinds of changes; let it publish all, or name another one with {PUBLICATION} and start from scratch"
+            "the publication '{name}' leaves out rows, columns or kinds of changes; let it publish all (a job that has run meanwhile also needs {READ_AGAIN}), or name another one with {PUBLICATION} and start from scratch"
         );
         return Err(settings.refuse(reason).into());
     }

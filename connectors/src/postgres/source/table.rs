@@ -180,7 +180,7 @@ impl Table {
         }
         if !self.logs_keys {
             return Err(format!(
-                "the log lacks the primary keys of '{name}'; use a logged table, and run {identity_statement} DEFAULT"
+                "the log lacks the primary keys of '{name}'; use a logged table, and run {identity_statement} DEFAULT; the same goes for each partition"
             ));
         }
 
