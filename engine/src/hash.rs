@@ -17,6 +17,12 @@ pub use crate::constants::DEFAULT_MAX_PARALLELISM;
 pub(crate) const SEED: u64 = 0x9E37_79B9_7F4A_7C15;
 const MULTIPLIER: u64 = 0xA076_1D64_78BD_642F;
 
+/// The bits of a hash that [`key_group`] reads.
+const GROUP_BITS: u64 = (u32::MAX as u64) << 24;
+
+/// The upper half of the `i128` with which [`hash_part`] speaks to a [`KeyHasher`]. No decimal is that large.
+const PART_MARK: i128 = 0x7C3A_91D5_0B6E_F427;
+
 /// A `Hasher` with a specified result: integers are taken as little-endian 64-bit numbers.
 #[derive(Clone, Copy, Debug)]
 pub struct KeyHasher(u64);
@@ -78,6 +84,15 @@ impl Hasher for KeyHasher {
     }
 
     #[inline]
+    fn write_i128(&mut self, value: i128) {
+        if value >> 64 == PART_MARK {
+            self.0 = part_hash(self.0, value as u64);
+        } else {
+            self.write_u128(value.cast_unsigned());
+        }
+    }
+
+    #[inline]
     fn write(&mut self, bytes: &[u8]) {
         let (words, rest) = bytes.as_chunks();
         for word in words {
@@ -101,6 +116,18 @@ pub fn key_hash<K: Hash + ?Sized>(key: &K) -> u64 {
     let mut hasher = KeyHasher::default();
     key.hash(&mut hasher);
     hasher.finish()
+}
+
+/// Returns the hash of a numbered part of a key's state. It has the key's group, but a bucket of its own.
+#[inline]
+pub(crate) fn part_hash(key_hash: u64, number: u64) -> u64 {
+    key_hash & GROUP_BITS | fold(key_hash ^ number, MULTIPLIER) & !GROUP_BITS
+}
+
+/// Makes a [`KeyHasher`] that has just hashed a key end with the [`part_hash`].
+#[inline]
+pub(crate) fn hash_part(hasher: &mut impl Hasher, number: u64) {
+    hasher.write_i128(PART_MARK << 64 | i128::from(number));
 }
 
 /// Returns a random number for unique names and ids. It isn't suitable for secrets.

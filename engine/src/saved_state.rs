@@ -3,6 +3,7 @@
 mod blocks;
 mod empty;
 mod import;
+mod pages;
 mod rows;
 
 pub use empty::write_empty_savepoint;
@@ -19,7 +20,9 @@ use crate::checkpoint::{
     PrefixStorage, SavedParameters, StateData, StateKind, StateSnapshot, TaskStateSnapshot,
 };
 use crate::error::{Error, Result};
-use blocks::{Block, Blocks, Files};
+use crate::state::paged::{PAGES_OF, owner_of};
+use blocks::{Block, Blocks, Files, described};
+use pages::SavedPages;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -80,6 +83,12 @@ impl SavedJob {
 
     /// Returns all states, sorted by operator and name.
     pub fn states(&self) -> Vec<SavedState<'_>> {
+        let mut states = self.states_and_pages();
+        states.retain(|state| owner_of(state.name).is_none());
+        states
+    }
+
+    fn states_and_pages(&self) -> Vec<SavedState<'_>> {
         let mut all = BTreeMap::new();
         for operator in self.subtasks.iter().flat_map(|subtask| &subtask.operators) {
             for state in operator
@@ -189,7 +198,31 @@ impl SavedState<'_> {
     /// Calls `visit` with each entry. One key group at a time is in memory.
     pub fn each(&self, rows: &Rows, visit: &mut dyn FnMut(RawEntry<'_>) -> Result) -> Result {
         let entry_type = rows.entry_type();
-        self.blocks(entry_type).try_for_each(|block| entry_type.each(&block?.bytes, visit))
+        for (operator, state) in &self.shares {
+            let mut pages = self.pages_in(operator, entry_type)?;
+            for block in Blocks::new(&self.job.files, operator, state, Some(entry_type.clone())) {
+                entry_type.each(&block?.bytes, &mut |entry| match &mut pages {
+                    Some(pages) => pages.visit_whole(entry, visit),
+                    None => visit(entry),
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    fn pages_in<'t>(
+        &self,
+        operator: &OperatorSnapshot,
+        entry_type: &'t EntryType,
+    ) -> Result<Option<SavedPages<'t>>> {
+        let name = format!("{PAGES_OF}{}", self.name);
+        let Some(state) = operator.states.iter().find(|state| state.name == name) else {
+            return Ok(None);
+        };
+
+        let page_type = EntryType::candidates(operator, state).pop();
+        let blocks = || Blocks::new(&self.job.files, operator, state, page_type.clone());
+        SavedPages::open(blocks, described(&page_type)?.clone(), entry_type).map(Some)
     }
 
     fn blocks(&self, entry_type: &EntryType) -> impl Iterator<Item = Result<Block>> {

@@ -11,8 +11,12 @@ mod entry;
 mod list;
 mod map;
 mod migration;
+#[doc(hidden)]
+pub mod paged;
 mod registry;
 mod settings;
+mod size;
+mod sorted;
 mod store;
 mod table;
 mod table_snapshot;
@@ -34,6 +38,9 @@ pub use list::ListState;
 pub use map::MapState;
 pub use registry::{KeyScope, KeyedStates, StateTable};
 pub use settings::{AutoState, RocksDbSettings, StateBackend};
+#[doc(hidden)]
+pub use size::Size;
+pub use sorted::SortedState;
 pub use table::KeyTable;
 pub use timers::{Timer, Timers};
 pub(crate) use timers::{TimerFormat, TimerQueue};

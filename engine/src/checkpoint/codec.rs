@@ -151,7 +151,7 @@ fn too_large<T: ?Sized>(bytes: usize, most: usize) -> Error {
     let name = std::any::type_name::<T>();
     Error::user(format_args!(
         "could not write a {name} to a checkpoint: it takes {bytes} bytes and one value may take {most}; divide it into \
-         several values, such as the entries of a map state"
+         several values, such as the entries of a sorted state"
     ))
 }
 

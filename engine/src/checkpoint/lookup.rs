@@ -57,7 +57,42 @@ pub struct Lookup<'a> {
     pub(crate) answer: &'a mut StateAnswer,
 }
 
+/// Adds to a stored entry, up to about a number of bytes.
+pub(crate) type ExtendEntry<'a> = dyn FnMut(&mut Vec<u8>, usize) -> Result + 'a;
+
+fn check_size(entry: &[u8]) -> Result {
+    if entry.len() > MAX_ENTRY_BYTES {
+        return Err(Error::user(format_args!(
+            "an entry has {} bytes or more, and a running job shows up to {MAX_ENTRY_BYTES}; read it from a savepoint",
+            entry.len()
+        )));
+    }
+    Ok(())
+}
+
 impl Lookup<'_> {
+    pub(super) fn extend_found(&mut self, name: &str, extend: &mut ExtendEntry<'_>) {
+        if !matches!(self.query, StateQuery::Entries { state, .. } if state == name) {
+            return;
+        }
+
+        let mut bytes = 0;
+        for mut entry in std::mem::take(&mut self.answer.entries) {
+            if bytes >= MAX_ANSWER_BYTES {
+                self.answer.has_more = true;
+                return;
+            }
+            if let Err(error) =
+                extend(&mut entry, MAX_ENTRY_BYTES).and_then(|()| check_size(&entry))
+            {
+                self.answer.problem = Some(error.to_string());
+                return;
+            }
+            bytes += entry.len();
+            self.answer.entries.push(entry);
+        }
+    }
+
     pub(super) fn note_places(&mut self, places: &[usize]) {
         if matches!(self.query, StateQuery::Types) {
             self.answer.places.push((self.operator.uid.clone(), places.to_vec()));
@@ -169,13 +204,7 @@ impl FoundEntries<'_> {
     }
 
     pub(super) fn add_encoded(&mut self, entry: Vec<u8>) -> Result {
-        if entry.len() > MAX_ENTRY_BYTES {
-            return Err(Error::user(format_args!(
-                "an entry has {} bytes, and a running job shows up to {MAX_ENTRY_BYTES}; read it from a savepoint",
-                entry.len()
-            )));
-        }
-
+        check_size(&entry)?;
         self.answer.has_more |=
             self.answer.entries.len() >= self.limit || self.bytes >= MAX_ANSWER_BYTES;
         if !self.answer.has_more {

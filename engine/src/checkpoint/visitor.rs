@@ -12,7 +12,7 @@ use super::conversion::EntryCodec;
 use super::entry_type::{EntryType, Layout, types_state};
 use super::handover::{NO_VALUE, Tracking, change_names};
 use super::keyed::{CheckpointedState, KeyedSection};
-use super::lookup::{FoundEntries, Lookup};
+use super::lookup::{ExtendEntry, FoundEntries, Lookup};
 use super::restore::{PresentState, RestoredOperator};
 use super::schema::{check_readable, stored_name};
 use super::snapshot::{StateData, StateKind, StateSnapshot};
@@ -400,6 +400,14 @@ impl<'a> StateVisitor<'a> {
         matches!(&self.0, Mode::Load(from) if from.value_type(name).is_some())
     }
 
+    /// Returns the saved type of a state that is being loaded, unless it is empty.
+    pub(crate) fn type_of_saved_entries(&self, name: &str) -> Option<EntryType> {
+        match &self.0 {
+            Mode::Load(from) => from.type_of_entries(name),
+            _ => None,
+        }
+    }
+
     /// Returns `true` if state is being loaded and each old subtask has saved a state with this name.
     pub(crate) fn is_saved_by_all(&self, name: &str) -> bool {
         matches!(&self.0, Mode::Load(from) if from.is_saved_by_all(name))
@@ -478,6 +486,13 @@ impl<'a> StateVisitor<'a> {
             *value = merged;
         }
         Ok(())
+    }
+
+    /// Lets `extend` add to each entry that a query has found in a state. It gets the size at which it may give up.
+    pub(crate) fn extend_found(&mut self, name: &str, extend: &mut ExtendEntry<'_>) {
+        if let Mode::Read(lookup) = &mut self.0 {
+            lookup.extend_found(name, extend);
+        }
     }
 
     /// Tells a query where the operator's stored rows have their columns, which depends on the job's past.

@@ -180,7 +180,7 @@ impl Blocks {
     }
 }
 
-fn described(entry_type: &Option<EntryType>) -> Result<&EntryType> {
+pub(super) fn described(entry_type: &Option<EntryType>) -> Result<&EntryType> {
     entry_type.as_ref().ok_or_else(|| {
         Error::user(
             "the checkpoint doesn't describe all of its states; take a savepoint, and use that",

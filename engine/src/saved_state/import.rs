@@ -2,17 +2,19 @@
 //!
 //! The savepoint names no program, so a restore hashes all keys again. New entries may therefore be in any key group.
 
-use super::blocks::{Block, Blocks};
+use super::blocks::{Block, Blocks, described};
+use super::pages::split_id;
 use super::{Rows, SavedJob, SavedState};
 use crate::checkpoint::entry_type::RawEntry;
 use crate::checkpoint::schema::Input;
 use crate::checkpoint::storage::join;
 use crate::checkpoint::stream::{EntryStream, Streamed};
 use crate::checkpoint::{
-    BarrierKind, CheckpointMetadata, CheckpointStorage, KeyedSection, Layout, OperatorSnapshot,
-    StateData, StateKind, StateSnapshot, publish_to, write_snapshot_to,
+    BarrierKind, CheckpointMetadata, CheckpointStorage, EntryType, KeyedSection, Layout,
+    OperatorSnapshot, StateData, StateKind, StateSnapshot, publish_to, write_snapshot_to,
 };
 use crate::error::{Error, Result};
+use crate::state::paged::owner_of;
 use std::collections::HashMap;
 use std::sync::Arc;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
@@ -149,7 +151,7 @@ impl Import<'_> {
             ..job.metadata.clone()
         };
 
-        let all = job.states();
+        let all = job.states_and_pages();
         let types: HashMap<_, _> =
             all.iter().map(|state| ((state.uid, state.name), state.entry_type())).collect();
 
@@ -162,12 +164,21 @@ impl Import<'_> {
                 for state in &mut copied.states {
                     let entry_type =
                         types.get(&(operator.uid.as_str(), state.name.as_str())).cloned().flatten();
-                    let saved = Blocks::new(&job.files, operator, state, entry_type);
+                    let saved = Blocks::new(&job.files, operator, state, entry_type.clone());
 
                     if operator.uid == self.state.uid && state.name == self.state.name {
                         let blocks =
                             self.change(saved, operator, state.kind, identities.clone())?;
                         fill(state, operator, blocks)?;
+                    } else if operator.uid == self.state.uid
+                        && owner_of(&state.name) == Some(self.state.name)
+                    {
+                        let page_type = described(&entry_type)?.clone();
+                        fill(
+                            state,
+                            operator,
+                            self.kept_pages(saved, page_type, identities.clone()),
+                        )?;
                     } else if state.kind == StateKind::Keyed {
                         fill(state, operator, Box::new(saved))?;
                     }
@@ -216,6 +227,26 @@ impl Import<'_> {
             Ok(Block { group: 0, entries: 1, bytes })
         });
         Ok(Box::new(kept.chain(added)))
+    }
+
+    /// Returns the pages of the keys that no row names. A row has all of its key, and the job divides it again.
+    fn kept_pages(
+        &self,
+        saved: Blocks,
+        page_type: EntryType,
+        identities: Arc<Identities>,
+    ) -> BlockSource {
+        if self.mode == ImportMode::Replace {
+            return Box::new(std::iter::empty());
+        }
+
+        let owner_type = self.rows.entry_type().clone();
+        Box::new(saved.map(move |block| {
+            block?.filter(&page_type, |page| {
+                let (key, _) = split_id(page, &owner_type)?;
+                Ok(!identities.contains_key(&xxh3_128(key)))
+            })
+        }))
     }
 
     fn count_entries(&self, metadata: &CheckpointMetadata) -> u64 {

@@ -11,6 +11,8 @@
 //! Then the snapshot copies entries from a view that later writes don't touch, or exports files that checkpoints share.
 //! Changes that would reach these files wait until the files are complete.
 
+mod gauge;
+mod pinned;
 mod slots;
 mod snapshot;
 mod store;
@@ -22,7 +24,7 @@ pub(crate) use self::snapshot::Unchanged;
 pub(crate) use self::store::{EvictionNeed, ScanStream, Transform, WriteBackStore, take_steps};
 
 use crate::checkpoint::backing_store::{BackingStore, MemoryReservation};
-use crate::checkpoint::codec::{decode, encode};
+use crate::checkpoint::codec::decode;
 use crate::checkpoint::{Key, StateValue};
 use crate::error::Result;
 use crate::hash::key_hash;
@@ -34,8 +36,6 @@ pub(crate) const STEP: usize = 8192;
 /// keep the entries of a key group together.
 const EVICTED_AT_ONCE: usize = 8192;
 const EVICTED_DIVISOR: usize = 32;
-/// Slots whose size is measured at a time.
-const SAMPLED_SLOTS: usize = 16;
 /// Size from which a table counts with all its buckets, and not only with those that its slots need.
 const LARGE_TABLE_BYTES: u64 = 4 << 20;
 
@@ -230,16 +230,16 @@ impl<K: Key, V: StateValue> WriteBackCache<K, V> {
         })
     }
 
-    /// Estimates the memory of all slots. The heap part of a value counts as long as its encoding.
+    /// Estimates the memory of all slots.
     fn bytes(&self) -> u64 {
         let slots = self.slots.table.len() as u64;
-        let estimated = slots * Slots::<K, V>::slot_bytes(&self.store);
+        let estimated = slots * self.slots.slot_bytes();
         let allocated = self.slots.table.allocation_size() as u64;
         if allocated < LARGE_TABLE_BYTES {
             return estimated;
         }
 
-        allocated + slots * self.store.heap_bytes::<K, V>()
+        allocated + slots * self.slots.heap_bytes()
     }
 
     /// Returns the number of slots to evict so that a large table doesn't double beyond the limit.
@@ -271,23 +271,10 @@ impl<K: Key, V: StateValue> WriteBackCache<K, V> {
         Ok(())
     }
 
-    /// Measures some entries whenever the table has doubled, until it evicts: only write-backs show their size otherwise.
-    fn sample_sizes(&mut self) -> Result {
-        let slots = self.slots.table.len();
-        let has_doubled =
-            slots.checked_ilog2() > slots.saturating_sub(self.slots.added).checked_ilog2();
-        if has_doubled && !self.has_spilled() && std::mem::needs_drop::<(K, V)>() {
-            for slot in self.slots.table.iter().take(SAMPLED_SLOTS) {
-                self.store.seen(encode(&(&slot.key, &slot.value))?.len());
-            }
-        }
-        Ok(())
-    }
-
     /// Evicts slots if memory is short. Runs between turns.
     pub fn evict_slots(&mut self) -> Result {
         self.write_removed()?;
-        self.sample_sizes()?;
+        self.slots.sample_sizes();
         // All tables share the limit, so the check below needs the current size of this one.
         self.store.reservation.set(self.bytes());
 
@@ -309,7 +296,7 @@ impl<K: Key, V: StateValue> WriteBackCache<K, V> {
         let steps = STEP.max(added.max(batch) * 8);
         // Two rounds are enough: the first one clears the `referenced` marks.
         let mut steps = steps.min(self.slots.table.num_buckets() * 2);
-        let slot_bytes = Slots::<K, V>::slot_bytes(&self.store);
+        let slot_bytes = self.slots.slot_bytes();
         let mut evict = over.div_ceil(slot_bytes).max(crowding).max(batch as u64);
 
         let store = &mut self.store;

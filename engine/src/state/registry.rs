@@ -113,7 +113,7 @@ impl Declared {
 
 /// The keyed states of an operator, which declares them when it opens.
 pub struct KeyedStates<K> {
-    declared: Declared,
+    pub(super) declared: Declared,
     /// The states in which something can expire.
     expiring: Vec<Rc<dyn StateTable>>,
     clock: Clock,

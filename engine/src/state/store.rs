@@ -30,7 +30,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_millis(1);
 /// Returns the value, or unwinds if spilled state can't be read or written. The handles of user code have no room for
 /// an error in their results. The code that runs the subtask catches the error, as it catches a panic of user code.
 #[inline(always)]
-fn unwrap_or_unwind<R>(result: Result<R>) -> R {
+pub(super) fn unwrap_or_unwind<R>(result: Result<R>) -> R {
     match result {
         Ok(value) => value,
         Err(error) => error.unwind(),
@@ -38,7 +38,7 @@ fn unwrap_or_unwind<R>(result: Result<R>) -> R {
 }
 
 #[cold]
-fn nested_access(state: &str) -> ! {
+pub(super) fn nested_access(state: &str) -> ! {
     Error::user(format_args!("could not use the state '{state}': a closure that got it from the same state is still running; use the closure's \
          argument, or move the access out of it")).unwind()
 }

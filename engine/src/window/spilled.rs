@@ -199,12 +199,15 @@ impl<K: Key, V: StateValue> SpilledSlices<K, V> {
 
     /// Returns the memory that all slots use.
     fn bytes(&self) -> u64 {
-        let slots: usize = self.ring.iter().map(|slice| slice.slots.table.len()).sum();
-        slots as u64 * Slots::<K, V>::slot_bytes(&self.behind)
+        self.ring
+            .iter()
+            .map(|slice| slice.slots.table.len() as u64 * slice.slots.slot_bytes())
+            .sum()
     }
 
     /// Enforces the memory limit. Called between turns.
     pub fn enforce_memory_limit(&mut self) -> Result {
+        self.ring.iter_mut().for_each(|slice| slice.slots.sample_sizes());
         self.behind.reservation.set(self.bytes());
         let need = self.behind.check_memory()?;
         if matches!(need, EvictionNeed::Stalled) {
@@ -221,7 +224,8 @@ impl<K: Key, V: StateValue> SpilledSlices<K, V> {
 
         // Eviction must keep up with new slots, however many a turn adds.
         let mut steps = STEP.max(made * 8);
-        let mut evict = over.div_ceil(Slots::<K, V>::slot_bytes(&self.behind));
+        let slots: u64 = self.ring.iter().map(|slice| slice.slots.table.len() as u64).sum();
+        let mut evict = over.div_ceil(self.bytes().checked_div(slots).unwrap_or(1));
         // Visits each slice once, and the first one again for the entries before the clock hand.
         for _ in 0..=self.ring.len() {
             let index = self.find_slice(self.clock_hand).unwrap_or_else(|index| index);

@@ -91,7 +91,7 @@ impl<'a> Input<'a> {
         Ok((zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed())
     }
 
-    pub(super) fn flag(&mut self) -> Matched<bool> {
+    pub(crate) fn flag(&mut self) -> Matched<bool> {
         match self.array()? {
             [flag @ 0..=1] => Ok(flag == 1),
             _ => Err(damaged()),
@@ -124,7 +124,7 @@ impl<'a> Input<'a> {
         text.and_then(|text| text.chars().next()).ok_or_else(damaged)
     }
 
-    pub(super) fn variant<'s>(
+    pub(crate) fn variant<'s>(
         &mut self,
         variants: &'s [(String, Shape)],
     ) -> Matched<&'s (String, Shape)> {
@@ -143,7 +143,7 @@ impl<'a> Input<'a> {
         self.span(|input| input.skip(shape.into()))
     }
 
-    pub(super) fn skip(&mut self, at: Nested<'_>) -> Matched {
+    pub(crate) fn skip(&mut self, at: Nested<'_>) -> Matched {
         match at.shape {
             Shape::Unknown | Shape::Outer(_) => Err(unknown_shape()),
             Shape::Unit => Ok(()),

@@ -1,11 +1,14 @@
 //! The table of a write-back cache. Each slot also tracks its entry in the backing store.
 
+use super::gauge::Gauge;
+use super::pinned::Pinned;
 use super::store::WriteBackStore;
 use crate::checkpoint::codec::encode_into;
 use crate::checkpoint::{Key, StateValue};
 use crate::error::Result;
 use crate::hash::{key_group, key_hash};
 use crate::memory::HugePages;
+use crate::state::Size;
 use hashbrown::HashTable;
 
 /// The budget that it takes to write back one slot.
@@ -143,6 +146,8 @@ pub(crate) struct Slots<K, V> {
     pub groups: GroupSet,
     /// The number of entries that are in the store only; about [`UNKNOWN`] if they were never counted.
     pub evicted: u64,
+    gauge: Gauge,
+    pinned: Pinned<K>,
 }
 
 impl<K: Key, V: StateValue> Slots<K, V> {
@@ -156,6 +161,8 @@ impl<K: Key, V: StateValue> Slots<K, V> {
             added: 0,
             groups: GroupSet::default(),
             evicted: 0,
+            gauge: Gauge::default(),
+            pinned: Pinned::new(),
         }
     }
 
@@ -177,6 +184,10 @@ impl<K: Key, V: StateValue> Slots<K, V> {
             return Ok(None);
         };
 
+        if self.pinned.note_fetch(key, length) {
+            self.gauge = Gauge::default();
+        }
+
         self.evicted = self.evicted.saturating_sub(1);
         Ok(Some(self.add_slot(
             hash,
@@ -193,6 +204,7 @@ impl<K: Key, V: StateValue> Slots<K, V> {
 
     fn add_slot(&mut self, hash: u64, slot: Slot<K, V>) -> usize {
         self.added += 1;
+        self.gauge.uses += 1;
         if self.table.len() == self.table.capacity() {
             // The table grows, which moves the slots. The flush starts again; slots that it has written are skipped.
             self.flushed = 0;
@@ -224,6 +236,7 @@ impl<K: Key, V: StateValue> Slots<K, V> {
     ) -> Result<&mut Slot<K, V>> {
         let slot = self.table.get_bucket_mut(bucket).expect("a bucket that was found is full");
         slot.referenced = true;
+        self.gauge.uses += 1;
 
         if slot.dirty != store.epoch {
             if slot.dirty == 0 {
@@ -343,16 +356,17 @@ impl<K: Key, V: StateValue> Slots<K, V> {
             let Some(slot) = self.table.get_bucket_mut(bucket) else {
                 continue;
             };
-            if std::mem::take(&mut slot.referenced) || (slot.dirty != 0 && holds_back) {
+            if std::mem::take(&mut slot.referenced)
+                || (slot.dirty != 0 && holds_back)
+                || self.pinned.contains(&slot.key)
+            {
                 continue;
             }
 
             if slot.dirty != 0 {
-                let before = store.changes.bytes();
                 write_back(slot, self.layout, store, &mut self.groups)?;
                 slot.dirty = 0;
                 self.dirty -= 1;
-                store.seen(store.changes.bytes() - before);
             }
 
             // The slot of a removed key leaves no entry in the store.
@@ -385,10 +399,28 @@ impl<K: Key, V: StateValue> Slots<K, V> {
         }
     }
 
+    /// Measures some entries, if the table has been used enough since the last time.
+    pub fn sample_sizes(&mut self) {
+        if std::mem::needs_drop::<(K, V)>() {
+            self.gauge.sample(self.table.num_buckets(), &|bucket| {
+                let slot = self.table.get_bucket(bucket)?;
+                (!self.pinned.contains(&slot.key)).then(|| Size::of(&(&slot.key, &slot.value)))
+            });
+        }
+    }
+
+    /// Estimates the heap memory of an entry. A pinned one has none: memory that can't be freed would throttle the job for ever.
+    pub fn heap_bytes(&self) -> u64 {
+        let pinned =
+            self.pinned.keys().filter(|key| self.find(key_hash(key), key).is_some()).count();
+        let all = self.table.len() as u64;
+        self.gauge.average() * (all - pinned as u64) / all.max(1)
+    }
+
     /// Estimates the memory of a slot, with its share of the empty buckets.
-    pub fn slot_bytes(store: &WriteBackStore) -> u64 {
+    pub fn slot_bytes(&self) -> u64 {
         // A bucket has one more byte for its hash, and a hash table is between 7/16 and 7/8 full.
-        (size_of::<Slot<K, V>>() + 1) as u64 * 3 / 2 + store.heap_bytes::<K, V>()
+        (size_of::<Slot<K, V>>() + 1) as u64 * 3 / 2 + self.heap_bytes()
     }
 }
 

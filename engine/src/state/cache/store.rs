@@ -100,9 +100,6 @@ pub(crate) struct WriteBackStore {
     later: WriteBatch,
     key_bytes: Vec<u8>,
     value_bytes: Vec<u8>,
-    /// The number of entries seen, and their encoded bytes.
-    seen_entries: u64,
-    seen_bytes: u64,
 }
 
 /// The result of a check of the memory limit.
@@ -131,8 +128,6 @@ impl WriteBackStore {
             later: WriteBatch::default(),
             key_bytes: Vec::new(),
             value_bytes: Vec::new(),
-            seen_entries: 0,
-            seen_bytes: 0,
         }
     }
 
@@ -148,7 +143,6 @@ impl WriteBackStore {
             return Ok(None);
         }
 
-        self.seen(self.key_bytes.len() + self.value_bytes.len());
         Ok(Some((decode(&self.value_bytes)?, self.value_bytes.len())))
     }
 
@@ -180,21 +174,6 @@ impl WriteBackStore {
             Ok(key_end)
         })?;
         Ok(length)
-    }
-
-    /// Records the encoded size of an entry, for [`WriteBackStore::heap_bytes`].
-    pub fn seen(&mut self, bytes: usize) {
-        self.seen_entries += 1;
-        self.seen_bytes += bytes as u64;
-    }
-
-    /// Estimates the heap memory of an entry by the average length of an encoded one.
-    pub fn heap_bytes<K, V>(&self) -> u64 {
-        if std::mem::needs_drop::<(K, V)>() {
-            self.seen_bytes / self.seen_entries.max(1)
-        } else {
-            0
-        }
     }
 
     /// Returns `true` while a snapshot is in progress.

@@ -324,3 +324,39 @@ fn texts_count_with_their_length_before_the_first_write_back() {
         assert!(cache.len() < 1_200, "{} texts of a kilobyte", cache.len());
     }
 }
+
+#[test]
+fn entries_that_grow_keep_to_the_limit() {
+    const LIMIT: usize = 1 << 17;
+    // All keys grow, or only a few. Those are found by a whole pass, which takes some uses for each key.
+    for (keys, step, numbers) in [(20_u32, 1, 20), (300, 1, 10), (300, 10, 2)] {
+        let claim = StateMemory::new(LIMIT as u64).claim();
+        let mut cache = WriteBackCache::new(Box::new(MapBacking::default()), claim, GROUPS);
+        let growing =
+            (0..keys).step_by(step).cycle().flat_map(|key| [key; 20]).take(50_000 / numbers);
+
+        for key in (0..keys).chain(growing) {
+            let list = cache.get_or_insert_with(key_hash(&key), key, Vec::new).expect("it is read");
+            list.extend(vec![0_u64; numbers]);
+            cache.evict_slots().expect("it evicts");
+        }
+
+        let lists = (0..cache.buckets()).filter_map(|bucket| cache.bucket(bucket));
+        let bytes: usize = lists.map(|(_, list)| size_of_val(&list[..])).sum();
+        assert!(bytes < LIMIT * 3 / 2, "{keys} keys have {bytes} bytes");
+    }
+}
+
+#[test]
+fn an_entry_beyond_the_limit_stays_while_it_is_in_constant_use() {
+    let (memory, store) = (StateMemory::new(100_000), MapBacking::default());
+    let mut cache = WriteBackCache::new(Box::new(store.clone()), memory.claim(), GROUPS);
+    for _ in 0..100 {
+        let text = cache.get_or_insert_with(key_hash(&0), 0, || "x".repeat(1 << 20));
+        text.expect("it is read").push('x');
+        cache.evict_slots().expect("it evicts");
+    }
+
+    assert!(store.look_ups() < 5, "{} reads", store.look_ups());
+    assert!(memory.pressure() < 1.0);
+}

@@ -1,0 +1,24 @@
+//! Sorted lists and maps of one key that may be larger than memory.
+//!
+//! A collection begins as an ordinary one in its key's entry: the *head*. Once that is full, further items go into the *tail*, a
+//! B+ tree whose pages are the entries of a second table. Caches, snapshots and handovers then work by the page.
+//!
+//! A head is never shorter than [`Limits::head`] while it has a tail. So a small key costs no further lookup, and its entry needs
+//! no link. A head may be longer, as after a restore from a version without pages; it is cut when it is next used.
+
+mod cursor;
+mod list;
+mod map;
+mod page;
+#[cfg(test)]
+mod tests;
+mod tree;
+mod whole;
+
+pub use cursor::Cursor;
+pub use list::{ListOrder, PagedList, Place, TailIndex};
+pub use map::PagedMap;
+pub(crate) use map::SORT_AGAIN;
+pub use tree::{Limits, Pages, Tree};
+pub(crate) use tree::{PAGES_OF, owner_of};
+pub(crate) use whole::Tails;

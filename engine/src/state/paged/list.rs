@@ -1,0 +1,221 @@
+//! A sorted list with a tail. Its head has the first items, and items of equal rank keep the order in which they were put.
+
+use super::page::missing_page;
+use super::tree::Tree;
+use crate::checkpoint::{Key, StateValue};
+use crate::error::Result;
+use std::cmp::Ordering;
+use std::collections::VecDeque;
+use std::ops::Range;
+
+/// A long head is cut once an insertion has shifted more of its items.
+const MAX_SHIFTED_ITEMS: usize = 512;
+
+/// The rank of an item in a tail, and a number that orders equal ranks. Unlike its index, it never changes.
+pub type Place<R> = (R, i64);
+
+/// The order of a list.
+pub trait ListOrder<T> {
+    /// The part of an item that the order looks at.
+    type Rank: StateValue + Clone;
+
+    /// Returns the rank of an item.
+    fn rank(&self, item: &T) -> Self::Rank;
+
+    /// Compares two ranks.
+    fn compare_ranks(&self, one: &Self::Rank, other: &Self::Rank) -> Ordering;
+
+    /// Compares two items as their ranks would, which it need not build.
+    fn compare(&self, one: &T, other: &T) -> Ordering;
+}
+
+/// Follows a tail, to find its items by something else than their rank. `before` is the length of the tail before a change.
+pub trait TailIndex<R, T> {
+    /// Hears of a new item.
+    fn add(&mut self, place: &Place<R>, item: &T, before: usize) -> Result;
+
+    /// Hears of an item that has left.
+    fn remove(&mut self, place: Place<R>, item: &T, before: usize) -> Result;
+}
+
+/// The list of one key.
+pub struct PagedList<'a, K, T, O: ListOrder<T>, I> {
+    head: &'a mut VecDeque<T>,
+    tail: Tree<'a, K, Place<O::Rank>, T>,
+    tail_len: usize,
+    order: &'a O,
+    /// The index of its tail.
+    pub index: I,
+}
+
+impl<'a, K: Key, T: StateValue, O: ListOrder<T>, I: TailIndex<O::Rank, T>>
+    PagedList<'a, K, T, O, I>
+{
+    /// Combines the two parts of a list.
+    #[inline]
+    pub fn new(
+        head: &'a mut VecDeque<T>,
+        mut tail: Tree<'a, K, Place<O::Rank>, T>,
+        order: &'a O,
+        index: I,
+    ) -> Result<Self> {
+        let tail_len = if tail.may_follow(head.len()) { tail.count()? } else { 0 };
+        let mut list = PagedList { head, tail, tail_len, order, index };
+        if list.head.len() > list.tail.head_capacity() {
+            list.cut_head()?;
+        }
+        Ok(list)
+    }
+
+    /// Returns the number of items.
+    pub fn len(&self) -> usize {
+        self.head.len() + self.tail_len
+    }
+
+    /// Returns `true` if there is no item.
+    pub fn is_empty(&self) -> bool {
+        self.head.is_empty()
+    }
+
+    /// Returns the first items.
+    pub fn head(&self) -> &VecDeque<T> {
+        self.head
+    }
+
+    /// Returns the item with an index.
+    pub fn get(&mut self, index: usize) -> Result<Option<&T>> {
+        if (self.head.len()..self.len()).contains(&index) {
+            return Ok(Some(&self.tail.item(index - self.head.len())?.1));
+        }
+        Ok(self.head.get(index))
+    }
+
+    /// Returns the item with an index, which must exist. Its rank must stay the same.
+    pub fn item_mut(&mut self, index: usize) -> Result<&mut T> {
+        let Some(in_tail) = index.checked_sub(self.head.len()) else {
+            return Ok(&mut self.head[index]);
+        };
+        let items = self.tail.at(in_tail)?.into_items_mut()?;
+        items.first_mut().map(|(_, item)| item).ok_or_else(missing_page)
+    }
+
+    /// Calls `visit` with each index in a range, and its item.
+    pub fn each(&mut self, mut range: Range<usize>, mut visit: impl FnMut(usize, &T)) -> Result {
+        for (item, index) in self.head.iter().skip(range.start).zip(&mut range) {
+            visit(index, item);
+        }
+        while range.start < range.end.min(self.len()) {
+            let items = self.tail.at(range.start - self.head.len())?.into_items()?;
+            items.first().ok_or_else(missing_page)?;
+            items.iter().zip(&mut range).for_each(|((_, item), index)| visit(index, item));
+        }
+        Ok(())
+    }
+
+    /// Returns the number of items at the start whose ranks meet a condition.
+    pub fn partition_point(&mut self, is_before: impl Fn(&O::Rank) -> bool) -> Result<usize> {
+        let index = self.head.partition_point(|item| is_before(&self.order.rank(item)));
+        if index < self.head.len() || self.tail_len == 0 {
+            return Ok(index);
+        }
+        Ok(index + self.tail.seek(|(rank, _)| is_before(rank))?.index())
+    }
+
+    /// Returns the place of an item in the tail.
+    pub fn place_at(&mut self, index: usize) -> Result<Place<O::Rank>> {
+        Ok(self.tail.item(index - self.head.len())?.0.clone())
+    }
+
+    /// Returns the item at a place of the tail, with its index.
+    pub fn at_place(&mut self, (rank, number): &Place<O::Rank>) -> Result<(usize, &T)> {
+        let cursor = self.tail.seek(|known| {
+            self.order.compare_ranks(&known.0, rank).then(known.1.cmp(number)).is_lt()
+        })?;
+        let index = self.head.len() + cursor.index();
+        let (_, item) = cursor.into_items()?.first().ok_or_else(missing_page)?;
+        Ok((index, item))
+    }
+
+    /// Inserts an item, and returns its index. `tie` says how it compares with those of the same rank.
+    pub fn insert(&mut self, item: T, tie: Ordering) -> Result<usize> {
+        let is_before = |known: &T| self.order.compare(&item, known).then(tie).is_gt();
+        let is_last = self.head.back().is_none_or(is_before);
+        if is_last && self.tail_len > 0 {
+            return Ok(self.head.len() + self.insert_into_tail(item, tie)?);
+        }
+
+        let index = if is_last { self.head.len() } else { self.head.partition_point(is_before) };
+        // Most keys never get a second item, for which an insertion would reserve room.
+        if self.head.is_empty() {
+            self.head.reserve_exact(1);
+        }
+        self.head.insert(index, item);
+
+        let shifted = index.min(self.head.len() - index);
+        if self.head.len() > self.tail.head_capacity() || shifted > MAX_SHIFTED_ITEMS {
+            self.cut_head()?;
+        }
+        Ok(index)
+    }
+
+    fn insert_into_tail(&mut self, item: T, tie: Ordering) -> Result<usize> {
+        let rank = self.order.rank(&item);
+        let cursor = self
+            .tail
+            .seek(|(known, _)| self.order.compare_ranks(&rank, known).then(tie).is_gt())?;
+        let index = cursor.index();
+
+        let number = cursor.next_insertion();
+        let place = (rank, if tie.is_gt() { number } else { -number });
+        self.index.add(&place, &item, self.tail_len)?;
+        cursor.insert((place, item))?;
+        self.tail_len += 1;
+        Ok(index)
+    }
+
+    /// Makes the head as short as it may be.
+    pub fn cut_head(&mut self) -> Result {
+        let kept = self.tail.pages.limits.head;
+        while self.head.len() > kept
+            && let Some(item) = self.head.pop_back()
+        {
+            self.insert_into_tail(item, Ordering::Less)?;
+        }
+        self.head.shrink_to(2 * kept);
+        Ok(())
+    }
+
+    /// Removes the item with an index, which must exist.
+    pub fn remove(&mut self, index: usize) -> Result<T> {
+        let Some(item) = self.head.remove(index) else {
+            return self.remove_from_tail(index - self.head.len());
+        };
+
+        if self.tail_len > 0 && self.head.len() < self.tail.pages.limits.head {
+            let next = self.remove_from_tail(0)?;
+            self.head.push_back(next);
+        }
+        Ok(item)
+    }
+
+    /// Removes the first item if it meets a condition.
+    pub fn pop_front_if(&mut self, is_wanted: impl FnOnce(&T) -> bool) -> Result<Option<T>> {
+        self.head.front().is_some_and(is_wanted).then(|| self.remove(0)).transpose()
+    }
+
+    fn remove_from_tail(&mut self, index: usize) -> Result<T> {
+        let (place, item) = self.tail.at(index)?.remove()?;
+        self.index.remove(place, &item, self.tail_len)?;
+        self.tail_len -= 1;
+        Ok(item)
+    }
+
+    /// Tells an empty index about all items of the tail.
+    pub fn build_index(&mut self) -> Result {
+        for before in 0..self.tail_len {
+            let (place, item) = self.tail.item(before)?;
+            self.index.add(place, item, before)?;
+        }
+        Ok(())
+    }
+}

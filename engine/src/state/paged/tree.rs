@@ -1,0 +1,226 @@
+//! The table with the trees of all keys of a state.
+
+use super::cursor::{Cursor, KeyPages};
+use super::page::{Branch, Header, Page, PageId, missing_page};
+use super::whole::{Tails, item_shapes};
+use crate::checkpoint::codec::{decode_from, encode};
+use crate::checkpoint::schema::Shape;
+use crate::checkpoint::{CheckpointedState, Key, StateValue, StateVisitor};
+use crate::error::Result;
+use crate::hash::key_hash;
+use crate::state::BackedTable;
+
+/// The beginnings of the names of such tables. The name of the state with the heads follows.
+pub(crate) const PAGES_OF: &str = "$pages of ";
+const INDEX_OF: &str = "$index of ";
+
+/// One record may walk through all pages of its key, so the limit can't wait for the end of the turn.
+const USES_PER_MEMORY_CHECK: u32 = 256;
+
+/// Returns the name of the state to which a table of pages belongs; `None` for any other state.
+pub(crate) fn owner_of(state: &str) -> Option<&str> {
+    state.strip_prefix(PAGES_OF).or_else(|| state.strip_prefix(INDEX_OF))
+}
+
+/// The numbers of items in the parts of a collection.
+#[derive(Clone, Copy)]
+pub struct Limits {
+    /// The fewest in a head with a tail. Stored state relies on it, so it must never be raised.
+    pub head: usize,
+    /// The most in a head that can't spill. Pages would only make it slower, but a snapshot encodes it in one step.
+    pub head_in_memory: usize,
+    /// The number at which a page splits.
+    pub page: usize,
+}
+
+impl Limits {
+    /// The limits of all jobs.
+    pub const USUAL: Limits = Limits { head: 32, head_in_memory: 1 << 15, page: 64 };
+    /// Limits with which a test's few items make a deep tree.
+    pub const TINY: Limits = Limits { head: 2, head_in_memory: 3, page: 4 };
+}
+
+/// The trees of all keys `K`. Their items are sorted by `S`.
+pub struct Pages<K, S, V> {
+    name: String,
+    pub(super) limits: Limits,
+    pub(super) table: BackedTable<PageId<K>, Page<S, V>>,
+    /// The hash and the id of the last key.
+    last: Option<(u64, PageId<K>)>,
+    trail: Vec<(u64, usize)>,
+    uses: u32,
+}
+
+impl<K: Key, S: StateValue + Clone, V: StateValue> Pages<K, S, V> {
+    /// Creates the pages for the tails of a state.
+    ///
+    /// The name of each tree is the way to its head in the key's entry: the positions in structs, tuples and lists, up to the last
+    /// one that isn't the first field. Tools and queries follow it to show the entry as a whole.
+    pub fn of(state: &str, limits: Limits) -> Self {
+        Pages {
+            name: format!("{PAGES_OF}{state}"),
+            limits,
+            table: BackedTable::default(),
+            last: None,
+            trail: Vec::new(),
+            uses: 0,
+        }
+    }
+
+    /// Creates pages that an operator derives from those tails. Their trees may have any names.
+    pub fn index_of(state: &str, limits: Limits) -> Self {
+        Pages { name: format!("{INDEX_OF}{state}"), ..Pages::of(state, limits) }
+    }
+
+    /// Returns a tree of a key, which is empty at first.
+    #[inline]
+    pub fn tree<'a>(&'a mut self, key: &'a K, name: &'a [u32]) -> Tree<'a, K, S, V> {
+        Tree { pages: self, key, name }
+    }
+
+    #[inline]
+    fn is_empty(&self) -> bool {
+        self.table.len() == 0 && !self.table.has_spilled()
+    }
+
+    fn open(&mut self, key: &K) -> Result<Opened<'_, K, S, V>> {
+        self.uses = (self.uses + 1) % USES_PER_MEMORY_CHECK;
+        if self.uses == 0 {
+            self.table.enforce_memory_limit()?;
+        }
+
+        self.last.take_if(|(_, id)| id.key != *key);
+        let (hash, id) = self
+            .last
+            .get_or_insert_with(|| (key_hash(key), PageId { key: key.clone(), number: 0 }));
+        Ok((KeyPages { table: &mut self.table, id, key_hash: *hash }, &mut self.trail))
+    }
+
+    /// Removes the trees of a key whose names begin with `prefix`.
+    pub fn clear(&mut self, key: &K, prefix: &[u32]) -> Result {
+        if self.is_empty() {
+            return Ok(());
+        }
+
+        let (mut pages, _) = self.open(key)?;
+        while let Some((name, header)) =
+            pages.trees()?.iter().find(|(name, _)| name.starts_with(prefix)).cloned()
+        {
+            pages.remove_tree(header.root)?;
+            pages.set_header(&name, Header::default())?;
+        }
+        Ok(())
+    }
+
+    /// Saves or loads the pages, after the state whose entries of the type `E` have the heads. If the operator doesn't need
+    /// them, they get no backing store, and saved ones are dropped.
+    pub fn state<E: StateValue>(
+        &mut self,
+        is_needed: bool,
+        state: &mut StateVisitor<'_>,
+    ) -> Result {
+        if !is_needed {
+            state.skip(&[&self.name]);
+            return Ok(());
+        }
+        if !state.answers_query() {
+            return state.keyed(&self.name, &mut self.table);
+        }
+
+        if let Some(owner) = self.name.strip_prefix(PAGES_OF).map(str::to_owned) {
+            state.extend_found(&owner, &mut |entry, max_bytes| {
+                self.make_whole(entry, Shape::of::<E>(), max_bytes)
+            });
+        }
+        Ok(())
+    }
+
+    /// Returns `true` if pages are being loaded that were sorted by a type with other fields or variants.
+    pub(crate) fn has_other_sorting(&self, state: &StateVisitor<'_>) -> bool {
+        state.type_of_saved_entries(&self.name).is_some_and(|saved| {
+            let [old, new] = [&saved.value, Shape::of::<Page<S, V>>()]
+                .map(|page| item_shapes(page).map(|[sorting, _]| sorting));
+            old != new
+        })
+    }
+
+    fn make_whole(&mut self, entry: &mut Vec<u8>, value: &Shape, max_bytes: usize) -> Result {
+        let (key, key_length) = decode_from(entry)?;
+        let (mut pages, _) = self.open(&key)?;
+        let mut tails = Tails {
+            page_shape: Shape::of::<Page<S, V>>(),
+            read: &mut |number| pages.get(number)?.map(encode).transpose(),
+            max_bytes,
+        };
+
+        let mut whole = entry.split_off(key_length);
+        tails.append_to(&mut whole, value)?;
+        entry.extend(whole);
+        Ok(())
+    }
+}
+
+/// The pages of a key, and room for the trail of a cursor.
+type Opened<'a, K, S, V> = (KeyPages<'a, K, S, V>, &'a mut Vec<(u64, usize)>);
+
+/// One tree of a key. No two of its items are equal in their order.
+pub struct Tree<'a, K, S, V> {
+    pub(super) pages: &'a mut Pages<K, S, V>,
+    key: &'a K,
+    name: &'a [u32],
+}
+
+impl<K: Key, S: StateValue + Clone, V: StateValue> Tree<'_, K, S, V> {
+    /// Returns the number of items.
+    pub fn count(&mut self) -> Result<usize> {
+        if self.pages.is_empty() {
+            return Ok(0);
+        }
+        let (mut pages, _) = self.pages.open(self.key)?;
+        Ok(pages.header(self.name)?.root.len)
+    }
+
+    /// Returns `false` if it is certain, without a lookup, that a head of this length has no tail.
+    #[inline]
+    pub(super) fn may_follow(&self, head: usize) -> bool {
+        head >= self.pages.limits.head && !self.pages.is_empty()
+    }
+
+    /// Returns the most items that the head should have.
+    #[inline]
+    pub(super) fn head_capacity(&self) -> usize {
+        let Limits { head, head_in_memory, .. } = self.pages.limits;
+        if self.pages.table.spills() { head } else { head_in_memory }
+    }
+
+    fn root(&mut self) -> Result<Cursor<'_, K, S, V>> {
+        let page_items = self.pages.limits.page;
+        let (pages, trail) = self.pages.open(self.key)?;
+        Cursor::at_root(pages, self.name, page_items, trail)
+    }
+
+    /// Returns the position after all items that are before a sought one. If the tree lacks that, it may be the end of a leaf.
+    pub fn seek(&mut self, is_before: impl Fn(&S) -> bool) -> Result<Cursor<'_, K, S, V>> {
+        self.root()?.descend(
+            |branch, _| branch.bounds.partition_point(&is_before),
+            |items, _| items.partition_point(|(known, _)| is_before(known)),
+        )
+    }
+
+    /// Returns the position of the item with this index, or else the end of the tree.
+    pub fn at(&mut self, index: usize) -> Result<Cursor<'_, K, S, V>> {
+        let in_branch = |branch: &Branch<S>, mut end: usize| {
+            let position = branch.children.iter().position(|child| {
+                end += child.len;
+                index < end
+            });
+            position.unwrap_or(branch.bounds.len())
+        };
+        self.root()?.descend(in_branch, |items, before| items.len().min(index - before))
+    }
+
+    /// Returns the item with this index, which must exist.
+    pub fn item(&mut self, index: usize) -> Result<&(S, V)> {
+        self.at(index)?.into_items()?.first().ok_or_else(missing_page)
+    }
+}
