@@ -53,10 +53,10 @@ def newest_checkpoint(state: Path) -> int:
     return max((int(number) for number in numbers if number.isdigit()), default=0)
 
 
-def run_through_kill(script: str, rate: int, program: str = SQL) -> str:
+def run_through_kill(script: str, rate: int, *more: str, program: str = SQL) -> str:
     """Kills the job after its third checkpoint, and resumes it with another parallelism."""
     state = folder()
-    options = [f"--checkpoint-dir={state}", "--checkpoint-interval=100"]
+    options = [f"--checkpoint-dir={state}", "--checkpoint-interval=100", *more]
     command = [program, saved(script), "--progress=off", "--parallelism=2", f"--source-rate={rate}", *options]
 
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as job:

@@ -8,6 +8,8 @@ use arrow::datatypes::{DataType, i256};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use tidegate::Result;
+use tidegate_engine::state::paged::{PagedMap, Tree};
 
 /// The state of one aggregate for one group.
 #[derive(Clone, Serialize, Deserialize)]
@@ -38,6 +40,17 @@ pub enum Accumulator {
     ExactFloats(Box<ExactFloats>),
 }
 
+impl Accumulator {
+    /// Returns its values with their counts, if it keeps them.
+    pub fn counts(&mut self) -> Option<&mut BTreeMap<Value, i64>> {
+        match self {
+            Accumulator::Sorted(counts) => Some(counts),
+            Accumulator::Distinct(distinct) => Some(&mut distinct.0),
+            _ => None,
+        }
+    }
+}
+
 /// One aggregate of a query.
 #[derive(Clone)]
 pub struct Call {
@@ -53,6 +66,17 @@ pub struct Call {
 }
 
 impl Call {
+    #[inline]
+    pub fn argument<'a>(&self, row: &'a [Value]) -> &'a Value {
+        self.column.map_or(&Value::Int(1), |column| &row[column])
+    }
+
+    /// Returns `true` if its accumulator has [counts](Accumulator::counts).
+    pub fn keeps_counts(&self) -> bool {
+        self.is_distinct
+            || self.retracts && matches!(self.function, Aggregate::Min | Aggregate::Max)
+    }
+
     pub fn create(&self) -> Accumulator {
         let plain = match self.function {
             Aggregate::Count => Accumulator::Count(0),
@@ -71,7 +95,8 @@ impl Call {
             }
             _ => Accumulator::Exact { count: 0, sum: 0 },
         };
-        if self.is_distinct {
+        // Repeated values change no minimum or maximum, and only one map of an accumulator has pages.
+        if self.is_distinct && !matches!(plain, Accumulator::Sorted(_)) {
             Accumulator::Distinct(Box::new((BTreeMap::new(), plain)))
         } else {
             plain
@@ -114,6 +139,39 @@ impl Call {
                 }
             }
         }
+    }
+
+    /// Does the same for an accumulator whose counts may continue in `tail`.
+    #[inline]
+    pub fn add_paged(
+        &self,
+        accumulator: &mut Accumulator,
+        tail: Tree<'_, Value, Value, i64>,
+        value: &Value,
+        weight: i64,
+    ) -> Result {
+        let counts = accumulator.counts().map(|head| PagedMap::new(head, tail));
+        let Some(mut counts) = counts.filter(|counts| !counts.fits_head() && !value.is_missing())
+        else {
+            self.add(accumulator, value, weight);
+            return Ok(());
+        };
+
+        match counts.get_mut(value)? {
+            None if weight < 0 => return Ok(()),
+            None => counts.insert_new(value.clone(), weight)?,
+            Some(count) if *count + weight <= 0 => _ = counts.remove(value)?,
+            Some(count) => {
+                *count += weight;
+                return Ok(());
+            }
+        }
+
+        // The value has come or gone.
+        if let Accumulator::Distinct(distinct) = accumulator {
+            self.add(&mut distinct.1, value, weight);
+        }
+        Ok(())
     }
 
     /// Adds the accumulator of later rows.

@@ -2,12 +2,13 @@
 
 use super::accumulator::{Accumulator, Call};
 use super::slots::Slots;
-use super::stateful::{Context, Logic, Timed};
+use super::stateful::{CONTENT, Context, ENTRIES, LIMITS, Logic, Timed};
 use crate::row::{Row, RowChange, Value};
 use serde::{Deserialize, Serialize};
 use tidegate::Result;
 use tidegate::operator::{StateParameters, StateVisitor};
 use tidegate::window::Aggregator;
+use tidegate_engine::state::paged::Pages;
 
 /// The aggregates of one step, each with the slot of its accumulator.
 #[derive(Clone)]
@@ -20,19 +21,6 @@ pub struct Aggregates {
 impl Aggregates {
     fn each(&self) -> impl Iterator<Item = (&Call, usize)> {
         self.calls.iter().zip(self.slots.of_columns().iter().copied())
-    }
-
-    #[inline]
-    fn add_row(&self, accumulators: &mut [Accumulator], row: &[Value], weight: i64) {
-        for (call, slot) in self.each() {
-            if let Some(accumulator) = accumulators.get_mut(slot) {
-                call.add(
-                    accumulator,
-                    call.column.map_or(&Value::Int(1), |column| &row[column]),
-                    weight,
-                );
-            }
-        }
     }
 
     fn results(&self, accumulators: &[Accumulator]) -> impl Iterator<Item = Value> {
@@ -55,7 +43,12 @@ impl Aggregator<RowChange> for Aggregates {
     }
 
     fn add(&self, accumulators: &mut Self::Acc, change: RowChange) {
-        self.add_row(accumulators, change.row(), 1);
+        let row = change.row();
+        for (call, slot) in self.each() {
+            if let Some(accumulator) = accumulators.get_mut(slot) {
+                call.add(accumulator, call.argument(row), 1);
+            }
+        }
     }
 
     fn merge(&self, into: &mut Self::Acc, other: &Self::Acc) {
@@ -93,7 +86,52 @@ pub struct Group {
     pub accumulators: Box<[Accumulator]>,
 }
 
+/// The position of the accumulators in a [`Group`].
+const ACCUMULATORS: u32 = 1;
+
+/// The tails of the accumulators that count each value.
+pub struct Tails(Pages<Value, Value, i64>);
+
+impl Default for Tails {
+    fn default() -> Self {
+        Tails(Pages::of(ENTRIES, LIMITS))
+    }
+}
+
+impl Tails {
+    /// Drops those of a group that ends.
+    fn clear(&mut self, key: &Value, group: &mut Group) -> Result {
+        let mut heads = group.accumulators.iter_mut().filter_map(Accumulator::counts);
+        if heads.any(|head| head.len() >= LIMITS.head) { self.0.clear(key, &[]) } else { Ok(()) }
+    }
+}
+
 impl Groups {
+    fn add_row(
+        &self,
+        key: &Value,
+        group: &mut Group,
+        Tails(tails): &mut Tails,
+        row: &[Value],
+        weight: i64,
+    ) -> Result {
+        for (call, slot) in self.aggregates.each() {
+            let Some(accumulator) = group.accumulators.get_mut(slot) else { continue };
+            let value = call.argument(row);
+            if !call.keeps_counts() {
+                call.add(accumulator, value, weight);
+                continue;
+            }
+
+            let way = [CONTENT, ACCUMULATORS, slot as u32];
+            if value.is_unknown() {
+                tails.clear(key, &way)?;
+            }
+            call.add_paged(accumulator, tails.tree(key, &way), value, weight)?;
+        }
+        Ok(())
+    }
+
     fn empty(&self) -> Group {
         Group { rows: 0, accumulators: self.aggregates.create() }
     }
@@ -110,11 +148,13 @@ impl Groups {
 impl Logic for Groups {
     type Input = RowChange;
     type Content = Group;
+    type Overflow = Tails;
 
     fn add(
         &self,
         key: &Value,
         entry: &mut Timed<Group>,
+        tails: &mut Tails,
         change: RowChange,
         context: &mut Context,
     ) -> Result {
@@ -126,15 +166,16 @@ impl Logic for Groups {
         if let Some(old) = &change.before
             && group.rows > 0
         {
-            self.aggregates.add_row(&mut group.accumulators, old, -1);
+            self.add_row(key, group, tails, old, -1)?;
             group.rows -= 1;
             if group.rows == 0 {
+                tails.clear(key, group)?;
                 // Aggregates that an edit has added are known again once the earlier rows are gone.
                 *group = self.empty();
             }
         }
         if let Some(new) = &change.after {
-            self.aggregates.add_row(&mut group.accumulators, new, 1);
+            self.add_row(key, group, tails, new, 1)?;
             group.rows += 1;
         }
 
@@ -146,13 +187,18 @@ impl Logic for Groups {
         Ok(())
     }
 
-    fn fire(&self, key: &Value, entry: &mut Timed<Group>, context: &mut Context) -> Result {
-        if let Some(group) = entry.content.take()
-            && !context.emits_at_once()
-        {
+    fn fire(
+        &self,
+        key: &Value,
+        entry: &mut Timed<Group>,
+        tails: &mut Tails,
+        context: &mut Context,
+    ) -> Result {
+        let Some(mut group) = entry.content.take() else { return Ok(()) };
+        if !context.emits_at_once() {
             context.emit(RowChange::insert(self.row(key, &group)));
         }
-        Ok(())
+        tails.clear(key, &mut group)
     }
 
     fn result_of_nothing(&self) -> Option<Row> {
@@ -161,5 +207,9 @@ impl Logic for Groups {
 
     fn state(&mut self, state: &mut StateVisitor<'_>) -> Result {
         self.aggregates.shared_state(state)
+    }
+
+    fn overflow_state(&self, Tails(tails): &mut Tails, state: &mut StateVisitor<'_>) -> Result {
+        tails.state::<Timed<Group>>(self.aggregates.calls.iter().any(Call::keeps_counts), state)
     }
 }

@@ -136,11 +136,13 @@ impl AsOf {
 impl Logic for AsOf {
     type Input = Either<RowChange, RowChange>;
     type Content = History;
+    type Overflow = ();
 
     fn add(
         &self,
         _: &Value,
         entry: &mut Timed<History>,
+        (): &mut (),
         input: Self::Input,
         context: &mut Context,
     ) -> Result {
@@ -154,7 +156,13 @@ impl Logic for AsOf {
         Ok(())
     }
 
-    fn fire(&self, _: &Value, entry: &mut Timed<History>, context: &mut Context) -> Result {
+    fn fire(
+        &self,
+        _: &Value,
+        entry: &mut Timed<History>,
+        (): &mut (),
+        context: &mut Context,
+    ) -> Result {
         let mut history = entry.content.take().unwrap_or_default();
         if context.emits_at_once() {
             // The table has been read, or else the version has expired.

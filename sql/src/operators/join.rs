@@ -5,15 +5,19 @@
 
 use super::lifetimes::{Lifetimes, Rule};
 use super::outliving::{after_joins, margin};
+use super::paged_rows::{Input, PagedRows, RowPages, find};
 use super::pairing::{Pairing, Side};
 use super::slots::Slots;
-use super::stateful::{Context, Logic, Timed, Timing};
+use super::stateful::{CONTENT, Context, Logic, ROWS_AT_ONCE, Timed, Timing};
 use crate::calc::Numbered;
 use crate::row::{Row, RowChange, Value};
 use serde::{Deserialize, Serialize};
+use std::cmp::Ordering;
 use std::collections::VecDeque;
+use std::ops::Range;
 use tidegate::operator::{Either, StateVisitor};
 use tidegate::prelude::*;
+use tidegate_engine::state::paged::ListOrder;
 
 /// A join that stores the rows of both sides.
 #[derive(Clone)]
@@ -21,6 +25,8 @@ pub struct Join {
     pub pairing: Pairing,
     pub slots: [Slots; 2],
     pub bounds: Option<Bounds>,
+    /// `true` for a side whose rows may be taken back.
+    pub retracts: [bool; 2],
     /// `true` for a side whose rows ignore the time to live.
     pub never_expires: [bool; 2],
     /// For each side, the number of joins in a row that may still change its rows.
@@ -64,7 +70,7 @@ impl Bounds {
     }
 }
 
-/// A row of one side, with the number of pairs that it is in.
+/// A row of one side, with the number of pairs that it is in. That is only kept up to date on an outer side.
 #[derive(Serialize, Deserialize)]
 pub struct Stored {
     time: Timestamp,
@@ -75,7 +81,71 @@ pub struct Stored {
 /// The rows of one key, each side in the order of their times.
 pub type Sides = [VecDeque<Stored>; 2];
 
+/// The way to each side in an entry.
+const WAYS: [&[u32]; 2] = [&[CONTENT, 0], &[CONTENT, 1]];
+
+type Rows<'a> = PagedRows<'a, Stored, ByTime>;
+
+impl AsRef<[Value]> for Stored {
+    fn as_ref(&self) -> &[Value] {
+        &self.row
+    }
+}
+
+struct ByTime;
+
+impl ListOrder<Stored> for ByTime {
+    type Rank = Value;
+
+    fn rank(&self, stored: &Stored) -> Value {
+        Value::Time(stored.time.0)
+    }
+
+    fn compare_ranks(&self, one: &Value, other: &Value) -> Ordering {
+        one.int().cmp(&other.int())
+    }
+
+    fn compare(&self, one: &Stored, other: &Stored) -> Ordering {
+        one.time.cmp(&other.time)
+    }
+}
+
+/// Returns the number of rows at the start whose times meet a condition.
+fn count_while(rows: &mut Rows<'_>, condition: impl Fn(Timestamp) -> bool) -> Result<usize> {
+    rows.partition_point(|time| condition(Timestamp(time.int())))
+}
+
+/// A change on its way through the rows of the other side. Neither of its versions is stored meanwhile.
+struct Matching {
+    side: Side,
+    old: Option<Stored>,
+    /// The result of the old version without a partner, until it is taken back.
+    old_alone: Option<Row>,
+    new: Option<Stored>,
+    /// The indexes of the partners that are left.
+    partners: Range<usize>,
+}
+
+/// The rows of large keys, and the change that has not met all of them yet.
+#[derive(Default)]
+pub struct Overflow {
+    pages: RowPages<Stored>,
+    matching: Option<Matching>,
+}
+
 impl Join {
+    fn rows<'a>(
+        &'a self,
+        side: Side,
+        key: &'a Value,
+        entry: &'a mut Timed<Sides>,
+        pages: &'a mut RowPages<Stored>,
+    ) -> Result<Rows<'a>> {
+        let input =
+            Input { way: WAYS[side], slots: &self.slots[side], retracts: self.retracts[side] };
+        pages.rows(key, &mut entry.content.get_or_insert_default()[side], input, &ByTime)
+    }
+
     /// Returns for how long the rows of a side get partners, if they end at an exact time.
     fn lifetime(&self, side: Side, time_to_live: i64) -> Option<i64> {
         self.ends_exactly(side).then(|| after_joins(time_to_live, self.earlier_joins[side]))
@@ -100,45 +170,57 @@ impl Join {
         }
     }
 
-    /// Returns the number of rows at the start of a side that have [ended](Lifetimes::end).
-    fn count_ended(&self, sides: &Sides, side: Side, now: Timestamp) -> usize {
-        sides[side].partition_point(|row| self.lifetimes.has_ended(side, row.time, now))
-    }
-
     /// Returns the number of rows at the start of a side that a deletion takes only if no later one is equal.
-    fn count_settled(&self, sides: &Sides, side: Side, context: &Context) -> usize {
+    fn count_settled(&self, rows: &mut Rows<'_>, side: Side, context: &Context) -> Result<usize> {
         let time_to_live = match context.timing {
             Timing::AtOnce { time_to_live: Some(millis) } if !self.never_expires[side] => millis,
-            _ => return sides[side].len(),
+            _ => return Ok(rows.len()),
         };
 
         // Where partners expire, equal rows have different pairs. The earlier join has ended the rows that are in their margin.
         let skips_margin = self.earlier_joins[side] > 0 && self.ends_exactly(side.other());
         let ahead = if skips_margin { margin(time_to_live) } else { 0 };
-        self.count_ended(sides, side, Timestamp(context.time.0.saturating_add(ahead)))
+        let soon = Timestamp(context.time.0.saturating_add(ahead));
+        count_while(rows, |time| self.lifetimes.has_ended(side, time, soon))
     }
 
-    /// Returns the place of a row. Of equal rows that expire, it is the oldest that can still change: the others may stand for
-    /// any of them, so they must not expire first.
-    fn find(&self, sides: &Sides, side: Side, row: &[Value], context: &Context) -> Option<usize> {
-        let rows = &sides[side];
-        let start = self.count_settled(sides, side, context);
-
-        let places = (start..rows.len()).chain((0..start).rev());
-        self.slots[side]
-            .find(places.map(|index| (index, &rows[index].row)), self.pairing.values(side, row))
+    /// Removes a row, unless it has expired. Of equal rows that expire, it is the oldest that can still change: the others may
+    /// stand for any of them, so they must not expire first.
+    fn remove(
+        &self,
+        rows: &mut Rows<'_>,
+        side: Side,
+        row: &[Value],
+        context: &Context,
+    ) -> Result<Option<Stored>> {
+        let start = self.count_settled(rows, side, context)?;
+        let found = find(rows, self.pairing.values(side, row), start)?;
+        found.map(|index| rows.remove(index)).transpose()
     }
 
-    /// Returns the pairs of a row, each with the index of its partner.
-    fn candidates(&self, side: Side, own: &Stored, others: &VecDeque<Stored>) -> Vec<Numbered> {
-        let mut range = 0..others.len();
-        if let Some(bounds) = self.bounds {
-            let is_over = |other: &Stored| bounds.last_partner(side.other(), other.time) < own.time;
-            let latest = bounds.last_partner(side, own.time);
-            range = others.partition_point(is_over)
-                ..others.partition_point(|other| other.time <= latest);
+    /// Returns the indexes of the rows that a change of this time may meet.
+    fn partners(&self, others: &mut Rows<'_>, side: Side, now: Timestamp) -> Result<Range<usize>> {
+        if !self.lifetimes.keeps_partners() {
+            // Their pairs must stay as they are, however late the sweep is.
+            let has_ended =
+                |other: &Stored| self.lifetimes.has_ended(side.other(), other.time, now);
+            while others.pop_front_if(has_ended)?.is_some() {}
         }
 
+        let Some(bounds) = self.bounds else { return Ok(0..others.len()) };
+        let start = count_while(others, |time| bounds.last_partner(side.other(), time) < now)?;
+        let end = count_while(others, |time| time <= bounds.last_partner(side, now))?;
+        Ok(start..end)
+    }
+
+    /// Returns the pairs of a row with some others, each with the index of its partner.
+    fn candidates(
+        &self,
+        side: Side,
+        own: &Stored,
+        others: &mut Rows<'_>,
+        range: Range<usize>,
+    ) -> Result<Vec<Numbered>> {
         let have_met = |other: &Stored| {
             !self.lifetimes.has_ended(side, own.time, other.time)
                 && !self.lifetimes.has_ended(side.other(), other.time, own.time)
@@ -150,10 +232,14 @@ impl Join {
                 self.slots[side.other()].load(&other.row),
             )
         };
-        range
-            .filter(|index| have_met(&others[*index]))
-            .map(|index| (index, pair(&others[index])))
-            .collect()
+
+        let mut pairs = Vec::with_capacity(range.len());
+        others.each(range, |index, other| {
+            if have_met(other) {
+                pairs.push((index, pair(other)));
+            }
+        })?;
+        Ok(pairs)
     }
 
     fn alone(&self, side: Side, stored: &Stored) -> Option<Row> {
@@ -164,67 +250,88 @@ impl Join {
         }
     }
 
-    fn insert(
+    /// Counts a pair more or less for a partner. Returns its result without any, if it has had or now has none.
+    fn count_pair(
         &self,
-        sides: &mut Sides,
+        others: &mut Rows<'_>,
         side: Side,
-        row: &[Value],
+        index: usize,
+        change: i64,
+    ) -> Result<Option<Row>> {
+        // Counting would make all pages of the other side part of the next checkpoint.
+        if !self.pairing.is_outer[side.other()] {
+            return Ok(None);
+        }
+
+        let partner = others.item_mut(index)?;
+        let before = self.alone(side.other(), partner);
+        partner.partners = partner.partners.saturating_add_signed(change);
+        Ok(before.or_else(|| self.alone(side.other(), partner)))
+    }
+
+    /// Takes back the pairs of a change's old version with its next partners, and returns those of the new one.
+    fn meet_next(
+        &self,
+        matching: &mut Matching,
+        others: &mut Rows<'_>,
+        context: &mut Context,
+    ) -> Result<Vec<Numbered>> {
+        let side = matching.side;
+        let Range { start, end } = matching.partners;
+        let range = start..end.min(start + ROWS_AT_ONCE);
+        matching.partners.start = range.end;
+
+        if let Some(old) = &matching.old {
+            // A pair on which the condition fails has been reported when it was new.
+            let mut pairs = self.candidates(side, old, others, range.clone())?;
+            self.pairing.condition.run(&mut pairs);
+            for (index, pair) in pairs {
+                context.emit(RowChange::new(Some(pair), self.count_pair(others, side, index, -1)?));
+            }
+        }
+
+        let Some(new) = &mut matching.new else { return Ok(Vec::new()) };
+        let mut pairs = self.candidates(side, new, others, range)?;
+        self.pairing.check(&mut pairs, &context.rejects)?;
+        new.partners += pairs.len() as u64;
+        Ok(pairs)
+    }
+
+    /// Emits the next results of a change. If it has few, those are all, so that its halves can be combined.
+    fn match_some(
+        &self,
+        matching: &mut Matching,
+        others: &mut Rows<'_>,
         context: &mut Context,
     ) -> Result {
-        let mut own = Stored {
-            time: context.time,
-            partners: 0,
-            row: self.slots[side].store(self.pairing.values(side, row)),
-        };
-        let mut pairs = self.candidates(side, &own, &sides[side.other()]);
-        self.pairing.check(&mut pairs, &context.rejects)?;
-        own.partners = pairs.len() as u64;
+        let mut pairs = self.meet_next(matching, others, context)?;
+        while !matching.partners.is_empty() && pairs.len().max(context.results.len()) < ROWS_AT_ONCE
+        {
+            pairs.extend(self.meet_next(matching, others, context)?);
+        }
+
+        let side = matching.side;
+        let is_last = matching.partners.is_empty();
+        if let Some(alone) = matching.old_alone.take() {
+            context.emit(RowChange::delete(alone));
+        }
+        let deletions = context.results.len();
 
         for (index, pair) in pairs {
-            let partner = &mut sides[side.other()][index];
-            let replaced =
-                if context.emits_at_once() { self.alone(side.other(), partner) } else { None };
-            partner.partners += 1;
-            context.emit(RowChange::new(replaced, Some(pair)));
+            let replaced = self.count_pair(others, side, index, 1)?;
+            context.emit(RowChange::new(replaced.filter(|_| context.emits_at_once()), Some(pair)));
         }
-        if context.emits_at_once()
-            && let Some(alone) = self.alone(side, &own)
+        if is_last
+            && context.emits_at_once()
+            && let Some(alone) = matching.new.as_ref().and_then(|new| self.alone(side, new))
         {
             context.emit(RowChange::insert(alone));
         }
 
-        let rows = &mut sides[side];
-        // Most keys never get a second row, for which an insertion would reserve room.
-        if rows.is_empty() {
-            rows.reserve_exact(1);
-        }
-        match rows.back() {
-            Some(last) if last.time > own.time => {
-                rows.insert(rows.partition_point(|known| known.time <= own.time), own)
-            }
-            _ => rows.push_back(own),
+        if deletions > 0 {
+            combine_halves(&mut context.results, deletions);
         }
         Ok(())
-    }
-
-    /// Takes back a row and its results. Returns `false` if it is missing, because it has expired.
-    fn remove(&self, sides: &mut Sides, side: Side, row: &[Value], context: &mut Context) -> bool {
-        let found = self.find(sides, side, row, context);
-        let Some(own) = found.and_then(|index| sides[side].remove(index)) else { return false };
-
-        // A pair on which the condition fails has been reported when it was new.
-        let mut pairs = self.candidates(side, &own, &sides[side.other()]);
-        self.pairing.condition.run(&mut pairs);
-
-        for (index, pair) in pairs {
-            let partner = &mut sides[side.other()][index];
-            partner.partners = partner.partners.saturating_sub(1);
-            context.emit(RowChange::new(Some(pair), self.alone(side.other(), partner)));
-        }
-        if let Some(alone) = self.alone(side, &own) {
-            context.emit(RowChange::delete(alone));
-        }
-        true
     }
 
     fn schedule(&self, entry: &mut Timed<Sides>, context: &Context) {
@@ -255,11 +362,13 @@ fn combine_halves(results: &mut VecDeque<(Timestamp, RowChange)>, middle: usize)
 impl Logic for Join {
     type Input = Either<RowChange, RowChange>;
     type Content = Sides;
+    type Overflow = Overflow;
 
     fn add(
         &self,
-        _: &Value,
+        key: &Value,
         entry: &mut Timed<Sides>,
+        overflow: &mut Overflow,
         input: Self::Input,
         context: &mut Context,
     ) -> Result {
@@ -275,37 +384,63 @@ impl Logic for Join {
             return Ok(());
         }
 
-        let sides = entry.content.get_or_insert_default();
-        if !self.lifetimes.keeps_partners() {
-            // Their pairs must stay as they are, however late the sweep is.
-            let expired = self.count_ended(sides, side.other(), context.time);
-            sides[side.other()].drain(..expired);
-        }
-
-        let was_forgotten =
-            change.before.is_some_and(|old| !self.remove(sides, side, &old, context));
-        let deletions = context.results.len();
+        let pages = &mut overflow.pages;
+        let partners =
+            self.partners(&mut self.rows(side.other(), key, entry, pages)?, side, context.time)?;
+        let old = match &change.before {
+            Some(row) => {
+                self.remove(&mut self.rows(side, key, entry, pages)?, side, row, context)?
+            }
+            None => None,
+        };
 
         // The results of a forgotten row still count, so those of its next version must not.
+        let was_forgotten = change.before.is_some() && old.is_none();
         let would_count_twice = was_forgotten && self.ends_exactly(side);
-        if let Some(new) = &change.after
-            && !would_count_twice
-        {
-            self.insert(sides, side, new, context)?;
-        }
+        let new = change.after.filter(|_| !would_count_twice).map(|row| Stored {
+            time: context.time,
+            partners: 0,
+            row: self.slots[side].store(self.pairing.values(side, &row)),
+        });
 
-        if deletions > 0 {
-            combine_halves(&mut context.results, deletions);
+        let old_alone = old.as_ref().and_then(|old| self.alone(side, old));
+        overflow.matching = Some(Matching { side, old, old_alone, new, partners });
+        self.proceed(key, entry, overflow, context)
+    }
+
+    fn proceed(
+        &self,
+        key: &Value,
+        entry: &mut Timed<Sides>,
+        overflow: &mut Overflow,
+        context: &mut Context,
+    ) -> Result {
+        let Overflow { pages, matching: Some(matching) } = overflow else { return Ok(()) };
+        let side = matching.side;
+        self.match_some(matching, &mut self.rows(side.other(), key, entry, pages)?, context)?;
+
+        context.is_unfinished = !matching.partners.is_empty();
+        if let Some(new) = matching.new.take_if(|_| !context.is_unfinished) {
+            self.rows(side, key, entry, pages)?.insert(new, Ordering::Greater)?;
         }
         self.schedule(entry, context);
         Ok(())
     }
 
-    fn fire(&self, _: &Value, entry: &mut Timed<Sides>, context: &mut Context) -> Result {
-        for (side, rows) in Side::BOTH.into_iter().zip(entry.content.iter_mut().flatten()) {
-            while let Some(over) = rows.pop_front_if(|row| {
-                self.due(side, row.time, context).is_some_and(|due| due <= context.reached)
-            }) {
+    fn fire(
+        &self,
+        key: &Value,
+        entry: &mut Timed<Sides>,
+        overflow: &mut Overflow,
+        context: &mut Context,
+    ) -> Result {
+        for side in Side::BOTH {
+            let mut rows = self.rows(side, key, entry, &mut overflow.pages)?;
+            for _ in 0..ROWS_AT_ONCE {
+                let is_over = |row: &Stored| {
+                    self.due(side, row.time, context).is_some_and(|due| due <= context.reached)
+                };
+                let Some(over) = rows.pop_front_if(is_over)? else { break };
                 if !context.emits_at_once()
                     && let Some(alone) = self.alone(side, &over)
                 {
@@ -327,5 +462,9 @@ impl Logic for Join {
         self.lifetimes.state(state)?;
         self.slots[Side::Left].state("left columns", state)?;
         self.slots[Side::Right].state("right columns", state)
+    }
+
+    fn overflow_state(&self, overflow: &mut Overflow, state: &mut StateVisitor<'_>) -> Result {
+        overflow.pages.state::<Timed<Sides>>(true, self.retracts.contains(&true), state)
     }
 }

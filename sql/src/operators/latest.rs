@@ -59,11 +59,13 @@ impl Latest {
 impl Logic for Latest {
     type Input = RowChange;
     type Content = Row;
+    type Overflow = ();
 
     fn add(
         &self,
         _: &Value,
         entry: &mut Timed<Row>,
+        (): &mut (),
         upsert: RowChange,
         context: &mut Context,
     ) -> Result {
@@ -79,7 +81,13 @@ impl Logic for Latest {
         Ok(())
     }
 
-    fn fire(&self, _: &Value, entry: &mut Timed<Row>, context: &mut Context) -> Result {
+    fn fire(
+        &self,
+        _: &Value,
+        entry: &mut Timed<Row>,
+        (): &mut (),
+        context: &mut Context,
+    ) -> Result {
         let last = entry.content.take();
         if !context.emits_at_once() {
             context.emit(RowChange::new(None, self.load(last.as_ref())));

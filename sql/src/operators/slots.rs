@@ -3,8 +3,10 @@
 //! A column keeps its slot for ever, and a new one gets the next. So what was stored before an edit is just shorter.
 
 use crate::row::{Row, Value};
+use std::hash::{Hash, Hasher};
 use tidegate::Result;
 use tidegate::operator::StateVisitor;
+use tidegate_engine::hash::KeyHasher;
 
 /// The slots of one step's columns.
 #[derive(Clone)]
@@ -90,23 +92,38 @@ impl Slots {
         (0..self.of_column.len()).map(|column| self.get(stored, column).clone())
     }
 
-    /// Finds the stored row that a change takes back. One from before an edit fits if the columns that it has do.
+    /// Returns numbers that differ after each edit of the columns, and never return.
+    pub fn version(&self) -> [u32; 2] {
+        [self.saved.len(), self.saved.iter().flatten().count()].map(|count| count as u32)
+    }
+
+    /// Returns a hash that is the same for all stored rows of one length that [fit](Slots::fits) a change. Checkpoints contain it.
+    pub fn fingerprint(&self, stored: &[Value]) -> u64 {
+        let mut hasher = KeyHasher::default();
+        hasher.write_usize(stored.len());
+        for (value, _) in stored.iter().zip(&self.saved).filter(|(_, name)| name.is_some()) {
+            value.hash(&mut hasher);
+        }
+        hasher.finish()
+    }
+
+    /// Returns `true` if a change can take back a stored row. One from before an edit fits if the columns that it has do.
+    pub fn fits(&self, stored: &[Value], values: &[Value]) -> bool {
+        // Version 0.1.1 stored an unknown value as `NULL`.
+        let is_same =
+            |known: &Value, value: &Value| known == value || known.is_null() && value.is_unknown();
+        let mut columns = self.of_column.iter().zip(values);
+        columns.all(|(slot, value)| stored.get(*slot).is_none_or(|known| is_same(known, value)))
+    }
+
+    /// Finds the stored row that a change takes back: the first that fits and has all columns, or else the longest.
     pub fn find<'a>(
         &self,
-        rows: impl Iterator<Item = (usize, &'a Row)>,
+        rows: impl Iterator<Item = (usize, &'a [Value])>,
         values: &[Value],
     ) -> Option<usize> {
-        let fits = |stored: &Row| {
-            // Version 0.1.1 stored an unknown value as `NULL`.
-            let is_same = |known: &Value, value: &Value| {
-                known == value || known.is_null() && value.is_unknown()
-            };
-            let mut columns = self.of_column.iter().zip(values);
-            columns.all(|(slot, value)| stored.get(*slot).is_none_or(|known| is_same(known, value)))
-        };
-
         let mut best = None;
-        for (index, stored) in rows.filter(|(_, stored)| fits(stored)) {
+        for (index, stored) in rows.filter(|(_, stored)| self.fits(stored, values)) {
             if stored.len() == self.count() {
                 return Some(index);
             }

@@ -17,9 +17,22 @@ use tidegate_engine::hash::{KeyShare, key_hash};
 use tidegate_engine::operators::{Entry, Scheduled};
 use tidegate_engine::stage::EmitBudget;
 use tidegate_engine::state::Unseen;
+use tidegate_engine::state::paged::Limits;
 
 /// The interval at which entries are removed whose time to live is over.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The name of the state with the entry of each key.
+pub const ENTRIES: &str = "entries";
+
+/// The position of the content in a [`Timed`], with which the way to each head begins.
+pub const CONTENT: u32 = 1;
+
+/// The sizes of heads and pages.
+pub const LIMITS: Limits = if cfg!(test) { Limits::TINY } else { Limits::USUAL };
+
+/// The rows of a large key that a step handles before their results must leave.
+pub const ROWS_AT_ONCE: usize = if cfg!(test) { 3 } else { 1024 };
 
 /// The time at which a step emits. Times to live are in milliseconds.
 #[derive(Clone, Copy, PartialEq)]
@@ -61,17 +74,37 @@ impl fmt::Display for Timing {
 pub trait Logic: Clone + Send + 'static {
     type Input: Send + 'static;
     type Content: StateValue + Send;
+    /// The state of large keys beside their entries.
+    type Overflow: Default + Send;
 
     fn add(
         &self,
         key: &Value,
         entry: &mut Timed<Self::Content>,
+        overflow: &mut Self::Overflow,
         input: Self::Input,
         context: &mut Context,
     ) -> Result;
 
-    /// Handles an entry that is due, and removes it or sets a later time.
-    fn fire(&self, key: &Value, entry: &mut Timed<Self::Content>, context: &mut Context) -> Result;
+    /// Continues with a row that is [unfinished](Context::is_unfinished).
+    fn proceed(
+        &self,
+        _key: &Value,
+        _entry: &mut Timed<Self::Content>,
+        _overflow: &mut Self::Overflow,
+        _context: &mut Context,
+    ) -> Result {
+        Ok(())
+    }
+
+    /// Handles an entry that is due. It comes again until it is removed, or has a later time.
+    fn fire(
+        &self,
+        key: &Value,
+        entry: &mut Timed<Self::Content>,
+        overflow: &mut Self::Overflow,
+        context: &mut Context,
+    ) -> Result;
 
     /// Hears the time of the clock before the rows of a turn, a sweep or a checkpoint, if the step emits at once.
     fn note_time(&mut self, _now: Timestamp, _time_to_live: Option<i64>) {}
@@ -85,6 +118,14 @@ pub trait Logic: Clone + Send + 'static {
     }
 
     fn state(&mut self, state: &mut StateVisitor<'_>) -> Result;
+
+    fn overflow_state(
+        &self,
+        _overflow: &mut Self::Overflow,
+        _state: &mut StateVisitor<'_>,
+    ) -> Result {
+        Ok(())
+    }
 }
 
 /// The entry of one key, and the time at which its step wants to see it again.
@@ -124,6 +165,8 @@ pub struct Context {
     /// The event time that results get.
     pub stamp: Timestamp,
     pub results: VecDeque<(Timestamp, RowChange)>,
+    /// The present row has more results, which are built once these have left.
+    pub is_unfinished: bool,
     pub rejects: Rejects,
 }
 
@@ -164,6 +207,9 @@ pub struct Stateful<L: Logic> {
     pub logic: L,
     parameters: StateParameters,
     entries: Scheduled<Value, Timed<L::Content>>,
+    overflow: Box<L::Overflow>,
+    /// The hash and the key of the unfinished row.
+    unfinished: Option<(u64, Value)>,
     unseen: Unseen<Value>,
     pub context: Context,
     /// Rows that wait until earlier results have left. One row of a join can have millions.
@@ -187,6 +233,8 @@ impl<L: Logic> Stateful<L> {
             logic,
             parameters,
             entries: Scheduled::new(()),
+            overflow: Box::default(),
+            unfinished: None,
             unseen: Unseen::default(),
             context: Context {
                 timing,
@@ -195,6 +243,7 @@ impl<L: Logic> Stateful<L> {
                 reached: never,
                 stamp: never,
                 results: VecDeque::new(),
+                is_unfinished: false,
                 rejects: Rejects::default(),
             },
             waiting: VecDeque::new(),
@@ -240,16 +289,33 @@ impl<L: Logic> Stateful<L> {
             }
         }
         self.unseen.see(hash, &key)?;
-        self.entries.change(hash, &key, |entry| self.logic.add(&key, entry, value, context))?
+        self.entries.change(hash, &key, |entry| {
+            self.logic.add(&key, entry, &mut self.overflow, value, context)
+        })??;
+        self.unfinished = context.is_unfinished.then_some((hash, key));
+        Ok(())
+    }
+
+    fn proceed(&mut self, hash: u64, key: Value) -> Result {
+        let context = &mut self.context;
+        self.entries.change(hash, &key, |entry| {
+            self.logic.proceed(&key, entry, &mut self.overflow, context)
+        })??;
+        self.unfinished = context.is_unfinished.then_some((hash, key));
+        Ok(())
     }
 
     /// Emits results and takes the waiting rows, as far as there is room.
     fn catch_up(&mut self, out: &mut impl Collector<RowChange>) -> Result {
         self.context.drain(&mut self.budget, out)?;
-        while self.context.results.is_empty()
-            && let Some((at, row)) = self.waiting.pop_front()
-        {
-            self.add(at, row)?;
+        while self.context.results.is_empty() {
+            if let Some((hash, key)) = self.unfinished.take() {
+                self.proceed(hash, key)?;
+            } else if let Some((at, row)) = self.waiting.pop_front() {
+                self.add(at, row)?;
+            } else {
+                break;
+            }
             self.context.drain(&mut self.budget, out)?;
         }
         Ok(())
@@ -267,7 +333,7 @@ impl<L: Logic> Stateful<L> {
             // Later rows may have postponed the entry since its timer was set.
             if let Some(due) = entry.due.filter(|due| *due <= time) {
                 self.context.stamp = if due == Timestamp::MAX { Timestamp::MIN } else { due };
-                self.logic.fire(key, entry, &mut self.context)?;
+                self.logic.fire(key, entry, &mut self.overflow, &mut self.context)?;
             }
             self.context.drain(budget, out)
         })
@@ -305,7 +371,7 @@ impl<L: Logic> Stateful<L> {
     }
 
     fn is_behind(&self) -> bool {
-        !self.context.results.is_empty() || !self.waiting.is_empty()
+        !self.context.results.is_empty() || self.unfinished.is_some() || !self.waiting.is_empty()
     }
 }
 
@@ -348,7 +414,7 @@ impl<L: Logic> Operator<Keyed<Value, L::Input>> for Stateful<L> {
             return Ok(());
         }
         self.add(at, row)?;
-        self.context.drain(&mut self.budget, out)
+        self.catch_up(out)
     }
 
     fn watermark<C: Collector<RowChange>>(
@@ -439,7 +505,8 @@ impl<L: Logic> Operator<Keyed<Value, L::Input>> for Stateful<L> {
 
         SweepPause::state(&mut self.sweep_pause, state)?;
         self.logic.state(state)?;
-        self.entries.state("entries", state)?;
+        self.entries.state(ENTRIES, state)?;
+        self.logic.overflow_state(&mut self.overflow, state)?;
         self.unseen.state(state)
     }
 

@@ -100,6 +100,16 @@ impl<L: Logic> Step<L> {
             Self::start(Attempt::new().at(now).restored(vec![(0, snapshot)]), &self.operator);
     }
 
+    /// Checks that the step has pages now, and none after a minute.
+    fn assert_pages_expire(&mut self) {
+        for has_pages in [true, false] {
+            let states = self.harness.save().unwrap().states;
+            let mut pages = states.iter().filter(|state| state.name.ends_with(" of entries"));
+            assert_eq!(pages.any(|state| state.data.bytes() > 0), has_pages);
+            self.harness.advance(std::time::Duration::from_secs(60)).unwrap();
+        }
+    }
+
     /// Returns the rows so far, in their natural order. Fails if a change takes back a row that isn't there.
     fn result(&mut self) -> Vec<Row> {
         for change in self.harness.values() {

@@ -1,32 +1,19 @@
 //! The first rows of each key by an order.
 
+use super::paged_rows::{Input, MAX_SCANNED_ROWS, PagedRows, RowPages, find};
+use super::runs::{self, Merge, Runs};
 use super::slots::Slots;
-use super::stateful::{Context, Logic, Timed, Timing};
+use super::sorting::{Order, Sorting};
+use super::stateful::{CONTENT, Context, LIMITS, Logic, ROWS_AT_ONCE, Timed, Timing};
 use crate::row::{Row, RowChange, Value};
 use std::cmp::Ordering;
-use std::collections::VecDeque;
-use std::fmt;
+use std::collections::{BTreeMap, VecDeque};
 use tidegate::Result;
 use tidegate::operator::StateVisitor;
+use tidegate_engine::state::paged::ListOrder;
 
-/// One column of an `ORDER BY`.
-#[derive(Clone)]
-pub struct Order {
-    pub column: usize,
-    pub ascends: bool,
-    pub has_nulls_first: bool,
-}
-
-impl fmt::Display for Order {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match (self.ascends, self.has_nulls_first) {
-            (true, true) => "ASC",
-            (true, false) => "ASC NULLS LAST",
-            (false, false) => "DESC",
-            (false, true) => "DESC NULLS FIRST",
-        })
-    }
-}
+/// The way to the rows in an entry.
+const WAY: &[u32] = &[CONTENT];
 
 /// A step that keeps the first rows of each key.
 #[derive(Clone)]
@@ -45,6 +32,14 @@ pub struct Top {
 }
 
 type Rows = VecDeque<Row>;
+type Sorted<'a> = PagedRows<'a, Row, Sorting<'a>>;
+
+/// The rows of large keys. They are sorted if the step emits at once, and else in [runs].
+#[derive(Default)]
+pub struct Overflow {
+    pages: RowPages<Row>,
+    merges: BTreeMap<Value, Merge>,
+}
 
 /// The effect of a change on sorted rows. Places count from 0.
 ///
@@ -60,9 +55,9 @@ impl Shift {
     }
 
     /// Returns the row that was at a place before the change.
-    fn old_row<'a>(&'a self, rows: &'a Rows, place: usize) -> Option<&'a Row> {
+    fn old_row<'a>(&'a self, rows: &'a mut Sorted<'_>, place: usize) -> Result<Option<&'a Row>> {
         let among_others = match &self.removed {
-            Some((removed_at, row)) if place == *removed_at => return Some(row),
+            Some((removed_at, row)) if place == *removed_at => return Ok(Some(row)),
             Some((removed_at, _)) if place > *removed_at => place - 1,
             _ => place,
         };
@@ -75,17 +70,13 @@ impl Shift {
 }
 
 impl Top {
-    fn compare(&self, one: &Row, other: &Row) -> Ordering {
-        let mut by_column = self.order.iter().map(|order| {
-            let [one, other] = [one, other].map(|row| self.slots.get(row, order.column));
-            let is_natural = if one.is_null() || other.is_null() {
-                order.has_nulls_first
-            } else {
-                order.ascends
-            };
-            if is_natural { one.cmp(other) } else { other.cmp(one) }
-        });
-        by_column.find(|ordering| ordering.is_ne()).unwrap_or(Ordering::Equal)
+    fn sorting(&self) -> Sorting<'_> {
+        let tie = if self.prefers_newer { Ordering::Less } else { Ordering::Greater };
+        Sorting { columns: &self.order, slots: &self.slots, tie }
+    }
+
+    fn is_unlimited(&self) -> bool {
+        self.limit == usize::MAX
     }
 
     fn result(&self, stored: &Row, index: usize) -> Row {
@@ -95,81 +86,88 @@ impl Top {
             .collect()
     }
 
-    fn insert(&self, rows: &mut Rows, row: &[Value]) -> usize {
-        let stored = self.slots.store(&row[self.keys..]);
-        let tie = if self.prefers_newer { Ordering::Greater } else { Ordering::Less };
-        let index = rows.partition_point(|known| self.compare(known, &stored).then(tie).is_lt());
-        rows.insert(index, stored);
-        index
+    /// Returns the place of the last row with these values.
+    fn find(&self, rows: &mut Sorted<'_>, values: &[Value]) -> Result<Option<usize>> {
+        let head = rows.head();
+        if head.len() == rows.len() {
+            let (sorting, stored) = (self.sorting(), self.slots.store(values));
+            let start = head.partition_point(|known| sorting.compare(known, &stored).is_lt());
+            let end = head.partition_point(|known| sorting.compare(known, &stored).is_le());
+            if end - start <= MAX_SCANNED_ROWS {
+                return Ok(self
+                    .slots
+                    .find((start..end).rev().map(|place| (place, &*head[place])), values));
+            }
+        }
+        find(rows, values, rows.len())
     }
 
-    fn remove(&self, rows: &mut Rows, row: &[Value]) -> Option<(usize, Row)> {
-        let values = &row[self.keys..];
-        let stored = self.slots.store(values);
-        let start = rows.partition_point(|known| self.compare(known, &stored).is_lt());
-        let end = rows.partition_point(|known| self.compare(known, &stored).is_le());
-
-        let index = self.slots.find((start..end).zip(rows.range(start..end)).rev(), values)?;
-        Some((index, rows.remove(index)?))
+    fn apply(&self, rows: &mut Sorted<'_>, change: &RowChange) -> Result<Shift> {
+        let mut shift = Shift { removed: None, inserted_at: None };
+        if let Some(old) = &change.before
+            && let Some(place) = self.find(rows, &old[self.keys..])?
+        {
+            shift.removed = Some((place, rows.remove(place)?));
+        }
+        if let Some(new) = &change.after {
+            shift.inserted_at =
+                Some(rows.insert(self.slots.store(&new[self.keys..]), self.sorting().tie)?);
+        }
+        Ok(shift)
     }
 
     /// Applies a change to sorted rows, and emits what that does to the first of them.
-    fn update(&self, rows: &mut Rows, change: &RowChange, context: &mut Context) {
+    fn update(&self, rows: &mut Sorted<'_>, change: &RowChange, context: &mut Context) -> Result {
         let forgotten = change.before.as_ref().filter(|_| self.passes_deletions && rows.is_empty());
-        let shift = Shift {
-            removed: change.before.as_ref().and_then(|row| self.remove(rows, row)),
-            inserted_at: change.after.as_ref().map(|row| self.insert(rows, row)),
-        };
+        let shift = self.apply(rows, change)?;
 
         match forgotten {
             Some(old) => {
                 let old = self.result(&self.slots.store(&old[self.keys..]), 0);
                 context
-                    .emit(RowChange::new(Some(old), rows.front().map(|new| self.result(new, 0))));
+                    .emit(RowChange::new(Some(old), rows.get(0)?.map(|new| self.result(new, 0))));
             }
-            None => self.emit_shift(rows, &shift, context),
+            None => self.emit_shift(rows, &shift, context)?,
         }
 
-        if !self.retracts {
-            rows.truncate(self.limit);
+        while !self.retracts && rows.len() > self.limit {
+            rows.remove(rows.len() - 1)?;
         }
+        Ok(())
     }
 
-    fn emit_shift(&self, rows: &Rows, shift: &Shift, context: &mut Context) {
-        let Some(first) = shift.removed_at().into_iter().chain(shift.inserted_at).min() else {
-            return;
-        };
-        if first >= self.limit {
-            return;
-        }
-
-        let old = |place| shift.old_row(rows, place).map(|row| self.result(row, place));
-        let new = |place| rows.get(place).map(|row| self.result(row, place));
-        let last_shown = self.limit - 1;
-
-        if !self.has_rank {
-            // Beyond the limit, or without one of the halves, it is the last row shown that comes or goes.
-            let shown =
-                |place: Option<usize>| place.map_or(last_shown, |place| place.min(last_shown));
-            let left = old(shown(shift.removed_at()));
-            return context.emit(RowChange::new(left, new(shown(shift.inserted_at))));
-        }
+    fn emit_shift(&self, rows: &mut Sorted<'_>, shift: &Shift, context: &mut Context) -> Result {
+        let places = shift.removed_at().into_iter().chain(shift.inserted_at);
+        let Some(first) = places.min().filter(|first| *first < self.limit) else { return Ok(()) };
 
         // An update moves the rows between its two places, and anything else all that follow.
         let last_moved = match (shift.removed_at(), shift.inserted_at) {
             (Some(removed_at), Some(inserted_at)) => removed_at.max(inserted_at),
             _ => rows.len(),
         };
-        for place in first..=last_moved.min(last_shown) {
-            context.emit(RowChange::new(old(place), new(place)));
+        let last_shown = self.limit - 1;
+
+        let mut replace = |old_place, new_place| {
+            let old = shift.old_row(rows, old_place)?.map(|row| self.result(row, old_place));
+            let new = rows.get(new_place)?.map(|row| self.result(row, new_place));
+            context.emit(RowChange::new(old, new));
+            Ok(())
+        };
+        if self.has_rank {
+            return (first..=last_moved.min(last_shown))
+                .try_for_each(|place| replace(place, place));
         }
+
+        // Beyond the limit, or without one of the halves, it is the last row shown that comes or goes.
+        let shown = |place: Option<usize>| place.map_or(last_shown, |place| place.min(last_shown));
+        replace(shown(shift.removed_at()), shown(shift.inserted_at))
     }
 
     /// Keeps the first row by event time until the watermark. An entry without rows says that it has left.
     fn keep_first(&self, entry: &mut Timed<Rows>, row: &[Value], context: &Context) {
         let stored = self.slots.store(&row[self.keys..]);
         let is_first = entry.content.as_ref().is_none_or(|rows| {
-            rows.front().is_some_and(|known| self.compare(&stored, known).is_lt())
+            rows.front().is_some_and(|known| self.sorting().compare(&stored, known).is_lt())
         });
 
         if is_first && context.time > context.reached {
@@ -178,8 +176,13 @@ impl Top {
     }
 
     /// Adds a row for a result that comes later. Sorting only now and then keeps that quick for any limit.
-    fn gather(&self, rows: &mut Rows, row: &[Value]) {
+    fn gather(&self, rows: &mut Rows, runs: &mut Runs<'_>, row: &[Value]) -> Result {
         let stored = self.slots.store(&row[self.keys..]);
+        if self.is_unlimited() && runs::is_full(rows.len(), &stored) {
+            self.sort(rows);
+            runs::add_run(runs, rows)?;
+        }
+
         if self.prefers_newer {
             rows.push_front(stored)
         } else {
@@ -189,10 +192,46 @@ impl Top {
         if rows.len() / 2 >= self.limit {
             self.sort(rows);
         }
+        Ok(())
+    }
+
+    /// Emits the next of the gathered rows. Returns `true` if more are left.
+    fn emit_gathered(
+        &self,
+        key: &Value,
+        mut rows: Rows,
+        overflow: &mut Overflow,
+        context: &mut Context,
+    ) -> Result<bool> {
+        let sorting = self.sorting();
+        let mut runs = overflow.pages.tails.tree(key, WAY);
+        let mut emit =
+            |(index, row): (usize, Row)| context.emit(RowChange::insert(self.result(&row, index)));
+        self.sort(&mut rows);
+
+        let mut merge = match overflow.merges.remove(key) {
+            Some(merge) => merge,
+            None if runs.count()? == 0 => {
+                rows.into_iter().enumerate().for_each(emit);
+                return Ok(false);
+            }
+            None => {
+                runs::add_run(&mut runs, &mut rows)?;
+                Merge::new(&mut runs, &sorting)?
+            }
+        };
+
+        for _ in 0..ROWS_AT_ONCE {
+            let Some(next) = merge.pop(&mut runs, &sorting)? else { return Ok(false) };
+            emit(next);
+        }
+        overflow.merges.insert(key.clone(), merge);
+        Ok(true)
     }
 
     fn sort(&self, rows: &mut Rows) {
-        rows.make_contiguous().sort_by(|one, other| self.compare(one, other));
+        let sorting = self.sorting();
+        rows.make_contiguous().sort_by(|one, other| sorting.compare(one, other));
         rows.truncate(self.limit);
     }
 }
@@ -200,11 +239,13 @@ impl Top {
 impl Logic for Top {
     type Input = RowChange;
     type Content = Rows;
+    type Overflow = Overflow;
 
     fn add(
         &self,
-        _: &Value,
+        key: &Value,
         entry: &mut Timed<Rows>,
+        Overflow { pages, .. }: &mut Overflow,
         change: RowChange,
         context: &mut Context,
     ) -> Result {
@@ -215,9 +256,10 @@ impl Logic for Top {
 
         let rows = entry.content.get_or_insert_default();
         if context.emits_at_once() {
-            self.update(rows, &change, context)
+            let input = Input { way: WAY, slots: &self.slots, retracts: self.retracts };
+            self.update(&mut pages.rows(key, rows, input, &self.sorting())?, &change, context)?;
         } else {
-            self.gather(rows, change.row())
+            self.gather(rows, &mut pages.tails.tree(key, WAY), change.row())?;
         }
 
         entry.content.take_if(|rows| rows.is_empty());
@@ -225,10 +267,16 @@ impl Logic for Top {
         Ok(())
     }
 
-    fn fire(&self, _: &Value, entry: &mut Timed<Rows>, context: &mut Context) -> Result {
-        let mut rows = entry.content.take().unwrap_or_default();
+    fn fire(
+        &self,
+        key: &Value,
+        entry: &mut Timed<Rows>,
+        overflow: &mut Overflow,
+        context: &mut Context,
+    ) -> Result {
+        let rows = entry.content.take().unwrap_or_default();
         if context.emits_at_once() {
-            return Ok(());
+            return if rows.len() < LIMITS.head { Ok(()) } else { overflow.pages.clear(key) };
         }
         if let Timing::InEventTime { .. } = context.timing
             && !rows.is_empty()
@@ -236,14 +284,18 @@ impl Logic for Top {
             *entry = Timed { due: context.due(context.stamp), content: Some(Rows::new()) };
         }
 
-        self.sort(&mut rows);
-        for (index, row) in rows.into_iter().enumerate() {
-            context.emit(RowChange::insert(self.result(&row, index)));
+        if self.emit_gathered(key, rows, overflow, context)? {
+            entry.content = Some(Rows::new());
         }
         Ok(())
     }
 
     fn state(&mut self, state: &mut StateVisitor<'_>) -> Result {
         self.slots.state("columns", state)
+    }
+
+    fn overflow_state(&self, overflow: &mut Overflow, state: &mut StateVisitor<'_>) -> Result {
+        let has_tails = self.retracts || self.limit > LIMITS.head;
+        overflow.pages.state::<Timed<Rows>>(has_tails, self.retracts, state)
     }
 }

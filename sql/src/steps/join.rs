@@ -336,6 +336,7 @@ impl Planner<'_> {
 
         let has_outer_changes =
             step.sides.iter().any(|side| side.is_outer && side.input.traits.changes);
+        let retracts = step.sides.each_ref().map(|side| side.input.traits.changes);
         let earlier_joins = step.sides.each_ref().map(|side| side.input.traits.changing_joins);
         let [left, right] = step.sides;
         let left = self.compile_input(left, Side::Left, &columns, &required, demand)?;
@@ -357,6 +358,7 @@ impl Planner<'_> {
                     pairing,
                     slots,
                     bounds,
+                    retracts,
                     never_expires,
                     earlier_joins,
                     expiry,

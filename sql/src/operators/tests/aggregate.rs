@@ -77,3 +77,16 @@ fn a_total_over_a_value_that_was_not_stored_is_unknown() {
 
     assert_eq!(sum.result(&accumulator), Value::Unknown);
 }
+
+#[test]
+fn a_group_that_expires_leaves_no_pages() {
+    let calls = vec![call(Aggregate::Max, DataType::Int64)];
+    let aggregates = Aggregates { calls, slots: slots(1), parameters: StateParameters::default() };
+    let mut step =
+        Step::new(Groups { aggregates, keys: 1 }, Timing::AtOnce { time_to_live: Some(1000) });
+
+    for value in 0..20 {
+        step.push(0, Value::Int(1), RowChange::insert(row(&[Some(1), Some(value)])));
+    }
+    step.assert_pages_expire();
+}

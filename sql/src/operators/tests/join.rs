@@ -14,6 +14,7 @@ pub(super) fn join(is_outer: [bool; 2], bounds: Option<Bounds>) -> Join {
         pairing,
         slots: [slots(1), slots(1)],
         bounds,
+        retracts: [bounds.is_none(); 2],
         never_expires: [false; 2],
         earlier_joins: [0; 2],
         lifetimes: Lifetimes::default(),
@@ -338,4 +339,29 @@ fn a_row_in_its_margin_keeps_its_pairs_when_an_equal_one_is_deleted() {
     push(&mut step, 0, Side::Left, RowChange::delete(of(100)));
 
     assert_eq!(step.result(), sorted([vec![Some(100), Some(7)]]));
+}
+
+#[test]
+fn a_row_meets_its_many_partners_as_there_is_room() {
+    const PARTNERS: i64 = 3000;
+    let of = |value| row(&[Some(1), Some(value)]);
+    let mut step = Step::new(join([true; 2], None), Timing::AtOnce { time_to_live: Some(1000) });
+    for value in 0..PARTNERS {
+        push(&mut step, 0, Side::Right, RowChange::insert(of(value)));
+    }
+    step.harness.values();
+
+    step.harness.set_room(false);
+    push(&mut step, 0, Side::Left, RowChange::insert(of(7)));
+    push(&mut step, 0, Side::Left, RowChange::new(Some(of(7)), Some(of(8))));
+    assert!(!step.harness.has_room());
+    step.harness.set_room(true);
+    step.harness.turn().unwrap();
+
+    let updates = |old, new| {
+        (0..PARTNERS).map(move |value| [old, new].map(|left| Some(row(&[left, Some(value)]))))
+    };
+    let emitted = step.harness.values().into_iter().map(|change| [change.before, change.after]);
+    assert!(emitted.eq(updates(None, Some(7)).chain(updates(Some(7), Some(8)))));
+    step.assert_pages_expire();
 }

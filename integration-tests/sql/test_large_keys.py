@@ -1,0 +1,86 @@
+"""Keys whose state continues in pages give the same answers, and tools show each of them as one entry."""
+
+import json
+import subprocess
+import unittest
+from collections import Counter
+from pathlib import Path
+
+from engines import PROGRAMS, applied, counted, files, folder, run, run_through_kill, saved
+from test_edits import run_until, script
+
+LITTLE_MEMORY = ("--state-backend=rocksdb", "--state-memory=1")
+COUNTS = "(SELECT k, count(*) c, min(v) v FROM e GROUP BY k)"
+
+JOIN = "SELECT l.k, l.v, r.v FROM e l JOIN e r ON l.k = r.k WHERE l.w = 0 AND r.w = 1"
+DISTINCT = "SELECT k, count(*), count(DISTINCT v) FROM e GROUP BY k"
+JOINED, GROUPS = "q1/join/entries", "q2/entries"
+
+
+def state(*arguments: object) -> str:
+    return subprocess.check_output([PROGRAMS / "tidegate", "state", *map(str, arguments)], text=True)
+
+
+def exported(savepoint: object, name: str) -> dict[str, dict]:
+    path = folder() / "rows.jsonl"
+    state("export", savepoint, name, "--to", path)
+    return {row["key"]["Text"]: row for row in map(json.loads, path.read_text().splitlines())}
+
+
+def imported(savepoint: object, name: str, row: dict, *options: str) -> Path:
+    new = folder() / "new"
+    state("import", savepoint, name, saved(json.dumps(row), "rows.jsonl"), "--to", new, *options)
+    return new
+
+
+class LargeKeys(unittest.TestCase):
+    def test_answers_are_exact_through_a_kill_and_a_rescale(self) -> None:
+        rows = [(number * number % 4001, number) for number in range(6000)]
+        counts = Counter(key for key, _ in rows)
+        least = dict(reversed(rows))
+        expected = {
+            f"SELECT k, c FROM {COUNTS} q ORDER BY c, k LIMIT 300": sorted(counts.items(), key=lambda row: row[::-1])[:300],
+            f"SELECT q.k, c FROM {COUNTS} q JOIN (SELECT * FROM e WHERE v = 5000) r ON q.k / 9999 = r.k / 9999": counts.items(),
+            f"SELECT count(DISTINCT c * v), max(v / c) FROM {COUNTS} q": [
+                (len({counts[key] * least[key] for key in counts}), max(least[key] // counts[key] for key in counts))
+            ],
+        }
+
+        text = "".join(f"{key},{value}\n" for key, value in rows)
+        job = f"CREATE TABLE e (k BIGINT, v BIGINT) {files(saved(text, 'rows.csv'), 'csv')}"
+        outputs = {query: folder() for query in expected}
+        for number, (query, output) in enumerate(outputs.items()):
+            job += f"CREATE TABLE q{number} (x BIGINT, y BIGINT) {files(output, 'debezium-json')} INSERT INTO q{number} {query};"
+
+        run_through_kill(job, 200, *LITTLE_MEMORY)
+        for query, output in outputs.items():
+            self.assertEqual(applied(output), counted(expected[query]), query)
+
+    def test_order_by_merges_its_runs(self) -> None:
+        lines = [f"{number * 7919 % 30011},{'x' * 500}" for number in range(30_000)]
+        table = saved("\n".join(["n,text", *lines]), "rows.csv")
+
+        printed = run(f"SELECT * FROM '{table}' ORDER BY n", "--format=csv", *LITTLE_MEMORY)
+        self.assertTrue(printed.splitlines()[1:] == sorted(lines, key=lambda line: int(line.split(",")[0])))
+
+    def test_tools_read_and_change_a_key_with_its_pages(self) -> None:
+        rows = "".join(f"{key},{value},0,1000\n" for key in "ab" for value in range(500))
+        savepoint = run_until(script(rows, JOIN, DISTINCT), ["[a, 500, 500]", "[b, 500, 500]"], *LITTLE_MEMORY)
+        self.assertIn(b"$pages of entries", (Path(savepoint) / "_metadata").read_bytes())
+        self.assertNotIn("$pages", state("list", savepoint))
+
+        for row in exported(savepoint, JOINED).values():
+            left, _ = row["value"]["content"]
+            self.assertEqual([stored["row"][1]["Int"] for stored in left], list(range(500)))
+
+        row = exported(savepoint, GROUPS)["a"]
+        values, count = row["value"]["content"]["accumulators"][1]["Distinct"]
+        values.remove([{"Int": 300}, 1])
+        count["Count"] -= 1
+        self.assertEqual(len(values), 499)
+        self.assertEqual(exported(imported(savepoint, GROUPS, row), GROUPS), {"a": row})
+
+        changed = imported(savepoint, GROUPS, row, "--merge")
+        later = script("a,300,1,1000\na,301,1,1000\nb,300,1,1000\n", JOIN, DISTINCT)
+        awaited = ["q2> +U[a, 502, 500]", "q2> +U[b, 501, 500]", "q1> +I[b, 499, 300]"]
+        run_until(later, awaited, f"--restore={changed}", "--parallelism=3", *LITTLE_MEMORY)
