@@ -5,6 +5,7 @@ import subprocess
 import unittest
 from collections import Counter
 from pathlib import Path
+from typing import Any
 
 from engines import PROGRAMS, applied, counted, files, folder, run, run_through_kill, saved
 from test_edits import run_until, script
@@ -21,13 +22,13 @@ def state(*arguments: object) -> str:
     return subprocess.check_output([PROGRAMS / "tidegate", "state", *map(str, arguments)], text=True)
 
 
-def exported(savepoint: object, name: str) -> dict[str, dict]:
+def exported(savepoint: object, name: str) -> dict[str, Any]:
     path = folder() / "rows.jsonl"
     state("export", savepoint, name, "--to", path)
     return {row["key"]["Text"]: row for row in map(json.loads, path.read_text().splitlines())}
 
 
-def imported(savepoint: object, name: str, row: dict, *options: str) -> Path:
+def imported(savepoint: object, name: str, row: object, *options: str) -> Path:
     new = folder() / "new"
     state("import", savepoint, name, saved(json.dumps(row), "rows.jsonl"), "--to", new, *options)
     return new

@@ -146,7 +146,7 @@ pub(crate) struct Slots<K, V> {
     pub groups: GroupSet,
     /// The number of entries that are in the store only; about [`UNKNOWN`] if they were never counted.
     pub evicted: u64,
-    gauge: Gauge,
+    gauge: Box<Gauge>,
     pinned: Pinned<K>,
 }
 
@@ -161,7 +161,7 @@ impl<K: Key, V: StateValue> Slots<K, V> {
             added: 0,
             groups: GroupSet::default(),
             evicted: 0,
-            gauge: Gauge::default(),
+            gauge: Box::default(),
             pinned: Pinned::new(),
         }
     }
@@ -185,7 +185,7 @@ impl<K: Key, V: StateValue> Slots<K, V> {
         };
 
         if self.pinned.note_fetch(key, length) {
-            self.gauge = Gauge::default();
+            *self.gauge = Gauge::default();
         }
 
         self.evicted = self.evicted.saturating_sub(1);
