@@ -10,6 +10,7 @@ use arrow_array::{ArrayRef, RecordBatch};
 use arrow_schema::{FieldRef, Fields};
 use iceberg::spec::NestedFieldRef;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReader;
+use std::cell::LazyCell;
 use std::fmt::Display;
 use std::io;
 use std::ops::Range;
@@ -88,9 +89,10 @@ impl<'a> Scan<'a> {
 
     fn find(&self, column: &NestedFieldRef) -> Result<usize> {
         // Files that were written for another purpose, and added later, have no ids.
+        let imported = LazyCell::new(|| self.table.imported_names(column));
         let is_wanted = |field: &FieldRef| match id_of(field) {
             Some(id) => *id == column.id.to_string(),
-            None => self.table.imported_names(column).contains(field.name()),
+            None => imported.contains(field.name()),
         };
         self.columns()
             .iter()

@@ -135,7 +135,23 @@ fn a_repair_survives_an_upgrade_of_its_sink() {
     // No row was noted under this key, so the old reading would delete them all.
     shop.sql("CREATE TABLE guard (id bigint REFERENCES t_copy); INSERT INTO guard VALUES (1)");
     mirror(&shop, "--owns --key=n");
+    assert!(shop.read("stderr").contains("copies have changed"));
     assert_eq!(shop.sql(TABLES_OF_KEYS), "");
+}
+
+#[test]
+fn a_repair_is_not_repeated_for_a_copy_that_an_upgrade_removes() {
+    let Some(shop) = Shop::new(0) else { return };
+    shop.sql(&format!(
+        "{ITEMS}; CREATE TABLE u (LIKE t INCLUDING ALL); CREATE TABLE u_copy (LIKE t INCLUDING ALL)"
+    ));
+    mirror(&shop, "--table=u");
+    shop.sql("INSERT INTO t_copy VALUES (9); INSERT INTO u_copy VALUES (9)");
+
+    die_before_sweep(&shop, "--table=u --read-all=1");
+    mirror(&shop, "--owns --allow-non-restored-state");
+    assert!(!shop.read("stderr").contains("copies have changed"), "{}", shop.read("stderr"));
+    assert_eq!(shop.sql("SELECT id FROM u_copy"), "9");
 }
 
 #[test]
@@ -211,7 +227,7 @@ fn values_that_change_outside_of_the_log_are_read_again() {
     for statements in [
         "ALTER TABLE t ADD note mood DEFAULT 'glad'",
         "ALTER TYPE mood RENAME VALUE 'glad' TO 'happy'",
-        "ALTER TYPE mood ADD VALUE 'typo'; COMMIT; UPDATE t SET note = 'typo' WHERE id = 1; ALTER TYPE mood RENAME VALUE 'typo' TO 'sad'",
+        "ALTER TYPE mood ADD VALUE 'empty'; COMMIT; UPDATE t SET note = 'empty' WHERE id = 1; ALTER TYPE mood RENAME VALUE 'empty' TO 'sad'",
         "ALTER TABLE t ALTER n TYPE bigint USING n * 100",
         "ALTER TABLE t ALTER n TYPE amount; UPDATE t SET n = 1; ALTER TABLE t ALTER n TYPE bigint; DROP DOMAIN amount",
         "DELETE FROM t WHERE id = 4; ALTER TABLE t RENAME id TO key; UPDATE t SET n = 2; ALTER TABLE t RENAME key TO id",

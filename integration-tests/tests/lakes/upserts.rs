@@ -143,6 +143,36 @@ fn each_old_row_is_deleted_once_in_its_own_partition() {
 }
 
 #[test]
+fn a_delete_file_of_another_engine_applies_only_in_its_partition() {
+    let Some(lake) = Lake::new() else { return };
+    let rows = [(1, 1), (2, 1), (3, 1), (4, 2), (5, 2)].map(|(id, customer)| (id, Some(customer)));
+    apply(&lake, "--by=customer", &rows).well();
+
+    // It names the rows 1 and 4, but belongs to the first customer. pyiceberg only writes manifests of data.
+    lake.python("import pyarrow.parquet, pyiceberg.manifest as m, pyiceberg.typedef
+         table = catalog().load_table('@.orders')
+         paths = sorted(task.file.file_path for task in table.scan().plan_files())
+         ids = [pyarrow.parquet.read_table(table.io.new_input(path).open())['id'].to_pylist() for path in paths]
+         field = lambda name, kind, id: pa.field(name, kind, False, {'PARQUET:field_id': id})
+         columns = pa.schema([field('file_path', pa.string(), '2147483546'), field('pos', pa.int64(), '2147483545')])
+         url = table.location() + '/data/deletes.parquet'
+         output = table.io.new_output(url).create()
+         pyarrow.parquet.write_table(pa.table([paths, [some.index(min(some)) for some in ids]], schema=columns), output)
+         output.close()
+         sizes = {'record_count': 2, 'file_size_in_bytes': len(table.io.new_input(url))}
+         file = m.DataFile.from_args(content=m.DataFileContent(1), file_path=url, file_format='PARQUET', partition=pyiceberg.typedef.Record(1), **sizes)
+         file.spec_id = 0
+         m.ManifestWriterV2.content = lambda _: m.ManifestContent.DELETES
+         m.ManifestWriterV2._meta = property(lambda writer: {**m.ManifestWriter._meta.fget(writer), 'content': 'deletes'})
+         transaction = table.transaction()
+         transaction.update_snapshot().fast_append().append_data_file(file).commit()
+         transaction.commit_transaction()");
+
+    apply(&lake, "--by=customer", &[(2, None)]).well();
+    assert_eq!(orders(&lake), "3 1 0 4 2 0 5 2 0");
+}
+
+#[test]
 fn a_key_in_another_order_deletes_no_other_row() {
     let Some(lake) = Lake::new() else { return };
     let changes = [

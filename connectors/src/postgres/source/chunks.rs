@@ -33,7 +33,7 @@ const WARNING_TRIES: u32 = 100;
 
 const WRITERS: &str = "
     SELECT own.transactionid::text FROM pg_locks written JOIN pg_locks own USING (virtualtransaction)
-    WHERE written.relation IN (TABLE family) AND written.mode = 'RowExclusiveLock'
+    WHERE written.relation IN (SELECT oid FROM family) AND written.mode = 'RowExclusiveLock'
         AND own.locktype = 'transactionid' AND own.mode = 'ExclusiveLock'";
 
 /// Without `row_security`, a policy would hide rows silently. Without `synchronous_commit`, the mark would wait for a standby.

@@ -10,9 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Begins a query with `family`: the table named `$1`, and its partitions. Unlike `pg_partition_tree`, it waits for no lock.
 pub(super) const WITH_FAMILY: &str = "
-    WITH RECURSIVE family (oid) AS (
-        SELECT to_regclass($1)::oid
-        UNION SELECT c.oid FROM family JOIN pg_inherits ON inhparent = family.oid JOIN pg_class c ON c.oid = inhrelid AND relispartition)";
+    WITH RECURSIVE family (oid, path, writers) AS (
+        SELECT to_regclass($1)::oid, '{}'::oid[], '{}'::oid[]
+        UNION SELECT c.oid, path || c.oid, writers || i.xmin::text::oid
+        FROM family JOIN pg_inherits i ON inhparent = family.oid JOIN pg_class c ON c.oid = inhrelid AND relispartition)";
 
 const COLUMNS: &str = "
     SELECT a.xmin::text::oid, hashtext(to_jsonb(a)::text), attnum, attname::text, of_type.*, attacl IS NOT NULL
@@ -24,15 +25,12 @@ const COLUMNS: &str = "
             FROM types JOIN pg_type USING (oid))
         SELECT coalesce(array_agg(oid), '{}'), coalesce(array_agg(enumlabel::text), '{}'), hashtext(ARRAY(
             SELECT (t.oid, f.attnum) FROM types JOIN pg_type t USING (oid) LEFT JOIN pg_attribute f ON f.attrelid = typrelid AND NOT f.attisdropped
-            WHERE typtype <> 'd' AND typcategory NOT IN ('S', 'A') ORDER BY 1)::text)
+            WHERE typtype <> 'd' AND typcategory NOT IN ('S', 'A') ORDER BY 1)::text),
+            (SELECT typcategory = 'E' FROM pg_type WHERE oid = a.atttypid)
         FROM pg_enum WHERE enumtypid IN (TABLE types)) of_type
     WHERE attrelid = to_regclass($1) AND attnum = ANY($2)";
 
 const PARTS: &str = "
-    WITH RECURSIVE family (oid, path, writers) AS (
-        SELECT to_regclass($1)::oid, '{}'::oid[], '{}'::oid[]
-        UNION SELECT c.oid, path || c.oid, writers || i.xmin::text::oid
-        FROM family JOIN pg_inherits i ON inhparent = family.oid JOIN pg_class c ON c.oid = inhrelid AND relispartition)
     SELECT oid, relname::text, relfilenode, reltablespace, path, writers FROM pg_class JOIN family USING (oid) WHERE relkind = 'r'";
 
 const PUBLICATION: &str = "
@@ -113,6 +111,8 @@ pub(super) struct NeededColumn {
     pub labels: BTreeMap<u32, String>,
     /// The hash of the types and fields that decide how its values are spelled.
     pub spelling: i32,
+    /// Its values are those labels themselves, and not arrays, ranges or rows of them.
+    pub is_enum: bool,
     /// Each `GRANT` or `REVOKE` for the table may then write its row again.
     pub has_grants: bool,
 }
@@ -126,15 +126,14 @@ impl NeededColumn {
             version: Version::of(row)?,
             labels: ids.into_iter().zip(labels).collect(),
             spelling: row.try_get(6)?,
-            has_grants: row.try_get(7)?,
+            is_enum: row.try_get(7)?,
+            has_grants: row.try_get(8)?,
         })
     }
 
     /// Returns `true` for a value that its enum doesn't have. Arrays, ranges and composite values are not looked into.
     pub fn lacks_label(&self, value: &[u8]) -> bool {
-        !matches!(value, [b'{' | b'(' | b'[', ..] | b"empty")
-            && !self.labels.is_empty()
-            && self.labels.values().all(|label| label.as_bytes() != value)
+        self.is_enum && self.labels.values().all(|label| label.as_bytes() != value)
     }
 }
 
@@ -178,7 +177,7 @@ impl Definition {
         {
             definition.columns.insert(row.try_get(2)?, NeededColumn::of(&row)?);
         }
-        for row in client.query_typed(PARTS, &[(&table, Type::TEXT)])? {
+        for row in client.query_typed(&format!("{WITH_FAMILY}{PARTS}"), &[(&table, Type::TEXT)])? {
             definition.parts.insert(row.try_get(0)?, Part::of(&row)?);
         }
 

@@ -20,7 +20,7 @@ const PUBLICATIONS: &str = "
     SELECT pubname::text, bool_or(to_jsonb(r) ->> 'prattrs' IS NOT NULL), bool_or(to_jsonb(p) ->> 'pubgencols' IS NOT DISTINCT FROM 'n')
     FROM pg_publication p CROSS JOIN pg_get_publication_tables(pubname)
     LEFT JOIN pg_publication_rel r ON prpubid = p.oid AND prrelid = relid
-    WHERE (pubupdate OR pubdelete) AND relid IN (TABLE family UNION SELECT pg_partition_ancestors(to_regclass($1))::oid)
+    WHERE (pubupdate OR pubdelete) AND relid IN (SELECT oid FROM family UNION SELECT pg_partition_ancestors(to_regclass($1))::oid)
     GROUP BY 1 ORDER BY 1";
 
 /// Introduces advice that changes a publication of others.
