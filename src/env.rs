@@ -82,6 +82,7 @@ struct OnlyEnv {
 /// ```
 pub struct StreamEnv {
     graph: GraphRef,
+    earlier_plan: Option<GraphRef>,
     args: EnvArgs,
     config: Config,
     settings: JobSettings,
@@ -131,16 +132,9 @@ impl StreamEnv {
     pub fn new(mut args: EnvArgs) -> Self {
         // A job inside another program must not depend on the configuration of the machine.
         let config = if args.is_command_line() { configure(&mut args) } else { Config::default() };
-        let graph = GraphRef::default();
-        if config.flag("pipeline.operator-chaining.enabled") == Some(false) {
-            graph.edit(GraphBuilder::disable_chaining);
-        }
-        if args.max_parallelism.is_some() {
-            graph.edit(GraphBuilder::name_key_groups);
-        }
-
         StreamEnv {
-            graph,
+            graph: empty_graph(&args, &config),
+            earlier_plan: None,
             settings: job_settings(&args, &config),
             run: run_settings(&args),
             args,
@@ -323,7 +317,27 @@ impl StreamEnv {
         if has_processes || has_assigned_role() {
             settings.channels = settings.channels.between_processes();
         }
-        self.graph.finish(name, settings)
+
+        let job = self.graph.finish(name, settings.clone())?;
+        match &self.earlier_plan {
+            Some(earlier) => Ok(job.with_earlier_plan(earlier.finish(name, settings)?)),
+            None => Ok(job),
+        }
+    }
+
+    /// Returns `true` if the job saves or restores state. All of its processes give the same answer.
+    #[doc(hidden)]
+    pub fn has_saved_state(&self) -> bool {
+        self.settings.checkpoints.is_some()
+            || self.args.checkpoints.restore.is_some()
+            || self.run.checkpointing.is_some()
+    }
+
+    /// Begins the job anew. The one so far runs instead if the restored state fits it better.
+    #[doc(hidden)]
+    pub fn keep_as_earlier_plan(&mut self) {
+        let empty = empty_graph(&self.args, &self.config);
+        self.earlier_plan = Some(std::mem::replace(&mut self.graph, empty));
     }
 
     /// Runs an action once for the job, before the job starts, for example to create a topic. Each process of a job runs
@@ -488,6 +502,17 @@ impl StreamEnv {
 
         Ok(LocalRunner::new(run))
     }
+}
+
+fn empty_graph(args: &EnvArgs, config: &Config) -> GraphRef {
+    let graph = GraphRef::default();
+    if config.flag("pipeline.operator-chaining.enabled") == Some(false) {
+        graph.edit(GraphBuilder::disable_chaining);
+    }
+    if args.max_parallelism.is_some() {
+        graph.edit(GraphBuilder::name_key_groups);
+    }
+    graph
 }
 
 fn result_without_run(job: &str, savepoint: Option<String>) -> JobResult {

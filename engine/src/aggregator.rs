@@ -9,75 +9,26 @@ mod integer;
 mod retract;
 #[cfg(feature = "sketches")]
 mod sketch;
+mod tails;
 mod top;
 mod tuple;
 
+pub use crate::aggregation::{Aggregator, ValueSets};
 pub use distinct::{distinct, distinct_if};
 pub use filtered::{count_if, filtered};
 pub use integer::Integer;
 pub use retract::Retract;
 #[cfg(feature = "sketches")]
 pub use sketch::{approx_distinct, quantiles};
+pub(crate) use tails::{GROUPS, Tails};
 pub use top::{Top, top};
 
-use crate::checkpoint::{StateParameters, StateValue, StateVisitor};
-use crate::error::Result;
+use crate::checkpoint::{StateParameters, StateValue};
 use retract::{Extreme, Mean, Sum};
 use std::any::Any;
 use std::cmp::Ordering;
 use std::marker::PhantomData;
 use std::ops::Add;
-
-/// Computes the result of a window from its records, one by one. A tuple of up to 12 aggregators computes all their results.
-pub trait Aggregator<T>: Clone + Send + 'static {
-    /// The accumulator that is kept for each key and slice of time.
-    type Acc: StateValue + Clone;
-    /// The type of the result.
-    type Out: 'static;
-
-    /// Returns an empty accumulator.
-    fn create(&self) -> Self::Acc;
-
-    /// Adds a record to the accumulator.
-    fn add(&self, acc: &mut Self::Acc, value: T);
-
-    /// Adds a record that other aggregators of a tuple need, too. Implement it to save the clone.
-    #[inline(always)]
-    fn add_ref(&self, acc: &mut Self::Acc, value: &T)
-    where
-        T: Clone,
-    {
-        self.add(acc, value.clone());
-    }
-
-    /// Merges an accumulator of later records into an earlier one.
-    fn merge(&self, into: &mut Self::Acc, other: &Self::Acc);
-
-    /// Returns the result of the accumulated records.
-    fn result(&self, acc: &Self::Acc) -> Self::Out;
-
-    /// Returns a sentence that describes an invalid setting, if there is one. A job with such windows doesn't start.
-    fn invalid_setting(&self) -> Option<String> {
-        None
-    }
-
-    /// Returns the parameters on which accumulators depend. A job refuses to resume from windows with other ones.
-    fn state_parameters(&self) -> StateParameters {
-        StateParameters::default()
-    }
-
-    /// Returns `true` if the result is known to change when a record comes twice.
-    #[doc(hidden)]
-    fn counts_repetitions(&self) -> bool {
-        false
-    }
-
-    /// Saves or loads what all accumulators share, such as their columns. Only keyed time windows and sessions call it.
-    #[doc(hidden)]
-    fn shared_state(&mut self, _state: &mut StateVisitor<'_>) -> Result {
-        Ok(())
-    }
-}
 
 /// The parameter that tells built-in aggregators apart whose accumulators have the same type.
 const AGGREGATE: &str = "aggregate";

@@ -60,6 +60,9 @@ pub struct Job {
     resumption: Resumption,
     views: Arc<Views>,
     copies: Arc<Copies>,
+    /// The job as an earlier version has planned it, if that differs.
+    earlier_plan: Option<Box<Job>>,
+    is_earlier_plan: bool,
 }
 
 impl Deref for Job {
@@ -123,6 +126,30 @@ impl Job {
             .map(OperatorId)
             .filter_map(|operator| self.resumption.find_conflict(&self.graph, operator, restored))
             .collect()
+    }
+
+    /// Adds another plan of the same job, for state that was saved with that.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_earlier_plan(self, earlier: Job) -> Self {
+        Job { earlier_plan: Some(Box::new(Job { is_earlier_plan: true, ..earlier })), ..self }
+    }
+
+    #[doc(hidden)]
+    pub fn earlier_plan(&self) -> Option<&Job> {
+        self.earlier_plan.as_deref()
+    }
+
+    #[doc(hidden)]
+    pub fn is_earlier_plan(&self) -> bool {
+        self.is_earlier_plan
+    }
+
+    /// Returns `true` if fewer operators of its earlier plan have other parameters in a checkpoint.
+    #[doc(hidden)]
+    pub fn needs_earlier_plan(&self, restored: &RestoredJob) -> bool {
+        let misfits = |job: &Job| job.resumption.count_misfits(&job.graph, restored);
+        self.earlier_plan().is_some_and(|earlier| misfits(earlier) < misfits(self))
     }
 
     /// Locks the outputs of all sinks for one run of the job, or none of them.

@@ -47,7 +47,7 @@ pub(crate) use filter_rows::FilterRows;
 pub use first::FirstWithin;
 pub use flat_map::FlatMap;
 pub use fold::Fold;
-pub(crate) use groups::{GroupAggregate, SplitByGroup};
+pub(crate) use groups::{GroupsFactory, SplitByGroup};
 pub use inspect::Inspect;
 pub(crate) use interleaved::InterleavedFactory;
 pub use interval_join::{Interval, IntervalJoin, Pair};

@@ -20,9 +20,10 @@ use crate::checkpoint::{
     PrefixStorage, SavedParameters, StateData, StateKind, StateSnapshot, TaskStateSnapshot,
 };
 use crate::error::{Error, Result};
-use crate::state::paged::{PAGES_OF, owner_of};
+use crate::state::paged::{owner_of, owner_of_tails};
 use blocks::{Block, Blocks, Files, described};
 use pages::SavedPages;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -201,9 +202,12 @@ impl SavedState<'_> {
         for (operator, state) in &self.shares {
             let mut pages = self.pages_in(operator, entry_type)?;
             for block in Blocks::new(&self.job.files, operator, state, Some(entry_type.clone())) {
-                entry_type.each(&block?.bytes, &mut |entry| match &mut pages {
-                    Some(pages) => pages.visit_whole(entry, visit),
-                    None => visit(entry),
+                entry_type.each(&block?.bytes, &mut |entry| {
+                    let mut value = Cow::Borrowed(entry.value);
+                    for pages in &mut pages {
+                        pages.append_to(entry.key, &mut value)?;
+                    }
+                    visit(RawEntry { value: &value, ..entry })
                 })?;
             }
         }
@@ -214,15 +218,18 @@ impl SavedState<'_> {
         &self,
         operator: &OperatorSnapshot,
         entry_type: &'t EntryType,
-    ) -> Result<Option<SavedPages<'t>>> {
-        let name = format!("{PAGES_OF}{}", self.name);
-        let Some(state) = operator.states.iter().find(|state| state.name == name) else {
-            return Ok(None);
+    ) -> Result<Vec<SavedPages<'t>>> {
+        let open = |state| {
+            let page_type = EntryType::candidates(operator, state).pop();
+            let blocks = || Blocks::new(&self.job.files, operator, state, page_type.clone());
+            SavedPages::open(blocks, described(&page_type)?.clone(), entry_type)
         };
-
-        let page_type = EntryType::candidates(operator, state).pop();
-        let blocks = || Blocks::new(&self.job.files, operator, state, page_type.clone());
-        SavedPages::open(blocks, described(&page_type)?.clone(), entry_type).map(Some)
+        operator
+            .states
+            .iter()
+            .filter(|state| owner_of_tails(&state.name) == Some(self.name))
+            .map(open)
+            .collect()
     }
 
     fn blocks(&self, entry_type: &EntryType) -> impl Iterator<Item = Result<Block>> {

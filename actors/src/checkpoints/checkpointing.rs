@@ -3,6 +3,7 @@
 
 mod deletion;
 mod export;
+mod plan;
 mod publication;
 mod recovery;
 #[cfg(test)]

@@ -327,6 +327,10 @@ impl LocalRunner {
     /// Checks the sources and sinks of a job, and starts it on new threads.
     pub fn start(&self, job: Job) -> Result<RunningJob> {
         failpoints::from_environment();
+        let job = match &self.settings.checkpointing {
+            Some(checkpointing) => checkpointing.choose_plan(job)?,
+            None => job,
+        };
         self.check(&job)?;
 
         // Bound before the job starts, so that a port in use is reported immediately.

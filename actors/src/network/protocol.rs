@@ -38,6 +38,8 @@ pub(crate) struct Hello {
     pub program: Option<String>,
     /// The job that the worker has built.
     pub graph: JobGraph,
+    /// Its earlier plan. If there is one, the master first answers with a `bool`: `true` if that one runs.
+    pub earlier_graph: Option<JobGraph>,
     /// The address at which other workers reach it.
     pub data: SocketAddr,
 }

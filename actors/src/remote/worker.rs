@@ -53,7 +53,7 @@ pub fn serve(job: Job, settings: &RunSettings, assignment: Assignment) -> Result
 
     let system = System::new();
     let worker = Worker::new(job, settings.clone(), assignment)?;
-    system.block_on(Rc::new(worker).run())
+    system.block_on(worker.run())
 }
 
 /// Marks the start of the job in both outputs, for the master that relays them.
@@ -114,7 +114,7 @@ impl Worker {
     }
 
     /// Connects to the master, and handles its messages until the job has ended.
-    async fn run(self: Rc<Self>) -> Result {
+    async fn run(mut self) -> Result {
         let Assignment { master, token, .. } = &self.assignment;
         let failed = |error: std::io::Error| {
             Error::external(format_args!("could not reach the master at {master}: {error}"))
@@ -134,20 +134,30 @@ impl Worker {
             worker: self.assignment.worker,
             program: program::identifier().map(str::to_owned),
             graph: JobGraph::clone(self.job.graph()),
+            earlier_graph: self.job.earlier_plan().map(|earlier| JobGraph::clone(earlier.graph())),
             data,
         })?);
 
+        if let Some(earlier) = self.job.earlier_plan()
+            && let Some(Ok(answer)) = frames.next().await
+            && decode_control(&answer)?
+        {
+            self.stats = Arc::new(job_stats(earlier));
+            self.job = Arc::new(earlier.clone());
+        }
+
+        let worker = Rc::new(self);
         let mut peers = Acceptor::with_unix_socket(listener, settings);
-        actix_rt::spawn(self.clone().report_metrics(link.clone()));
+        actix_rt::spawn(worker.clone().report_metrics(link.clone()));
 
         // Without its master, the worker exits.
         while let Some(Ok(frame)) = frames.next().await {
             match decode_control(&frame)? {
                 ToWorker::Exit => break,
-                message => self.handle(message, &link, &mut peers).await?,
+                message => worker.handle(message, &link, &mut peers).await?,
             }
         }
-        self.state.end();
+        worker.state.end();
         Ok(())
     }
 

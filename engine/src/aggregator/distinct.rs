@@ -1,6 +1,8 @@
 //! Counts different values exactly, by remembering each.
 
-use super::retract::{Retract, Tally, count_down};
+mod running;
+
+use super::retract::Retract;
 use super::{AGGREGATE, Aggregator, Folded, OfValue};
 use crate::checkpoint::{Key, StateParameters};
 use crate::hash::KeyHasher;
@@ -120,26 +122,6 @@ impl<V: Key, M: Copy + Default> Seen<V, M> {
 impl<V, M> Default for Seen<V, M> {
     fn default() -> Self {
         Seen(HashMap::with_hasher_in(BuildHasherDefault::new(), HugePages))
-    }
-}
-
-/// The mark of a value is its number of rows.
-impl<V: Key> Tally<V> for Seen<V, u64> {
-    type Out = u64;
-
-    fn insert(&mut self, value: V) {
-        *self.mark_of(value) += 1;
-    }
-
-    fn retract(&mut self, value: V) -> bool {
-        match self.0.get_mut(&value) {
-            Some(1) => self.0.remove(&value).is_some(),
-            rows => rows.is_some_and(count_down),
-        }
-    }
-
-    fn current(&self) -> u64 {
-        self.0.len() as u64
     }
 }
 

@@ -1,8 +1,9 @@
 //! Aggregates of only those records that meet a condition, like SQL's `FILTER`.
 
 use super::retract::{Matches, Retract, count_down};
-use super::{AGGREGATE, Aggregator, Folded, OfValue, named};
-use crate::checkpoint::StateParameters;
+use super::{AGGREGATE, Aggregator, Folded, OfValue, Tails, named};
+use crate::checkpoint::{Key, StateParameters};
+use crate::error::Result;
 
 /// Counts the records that meet a condition.
 ///
@@ -139,5 +140,51 @@ where
 
     fn current(&self, (rows, acc): &Self::Running) -> Self::Out {
         (*rows > 0).then(|| self.inner.current(acc))
+    }
+
+    fn tails<G: Key>(&self, way: &[u32]) -> Tails {
+        self.inner.tails::<G>(&[way, &[1]].concat())
+    }
+
+    fn insert_paged<G: Key>(
+        &self,
+        (rows, acc): &mut Self::Running,
+        row: &T,
+        group: &G,
+        tails: &mut Tails,
+    ) -> Result {
+        if (self.condition)(row) {
+            *rows += 1;
+            self.inner.insert_paged(acc, row, group, tails)?;
+        }
+        Ok(())
+    }
+
+    fn retract_paged<G: Key>(
+        &self,
+        (rows, acc): &mut Self::Running,
+        row: &T,
+        group: &G,
+        tails: &mut Tails,
+    ) -> Result<bool> {
+        if !(self.condition)(row) {
+            return Ok(true);
+        }
+
+        let was_added = count_down(rows) && self.inner.retract_paged(acc, row, group, tails)?;
+        if *rows == 0 {
+            *acc = A::Running::default();
+            tails.clear(group)?;
+        }
+        Ok(was_added)
+    }
+
+    fn current_paged<G: Key>(
+        &self,
+        (rows, acc): &Self::Running,
+        group: &G,
+        tails: &mut Tails,
+    ) -> Result<Self::Out> {
+        (*rows > 0).then(|| self.inner.current_paged(acc, group, tails)).transpose()
     }
 }

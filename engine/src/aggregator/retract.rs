@@ -1,7 +1,9 @@
 //! Aggregates from which a row can be taken out again.
 
-use super::{Aggregator, Count, OfValue, checked, is_less};
-use crate::checkpoint::StateValue;
+use super::{Aggregator, Count, OfValue, Tails, checked, is_less};
+use crate::checkpoint::{Key, StateValue};
+use crate::error::Result;
+use crate::state::paged::PagedMap;
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -25,6 +27,45 @@ pub trait Retract<T>: Aggregator<T> {
 
     /// Returns the result of a group that has at least one row.
     fn current(&self, acc: &Self::Running) -> Self::Out;
+
+    /// Creates the pages for accumulators at the end of `way`. The methods below do the same as those above, with these pages.
+    #[doc(hidden)]
+    fn tails<G: Key>(&self, _way: &[u32]) -> Tails {
+        Tails::default()
+    }
+
+    #[doc(hidden)]
+    fn insert_paged<G: Key>(
+        &self,
+        acc: &mut Self::Running,
+        row: &T,
+        _: &G,
+        _: &mut Tails,
+    ) -> Result {
+        self.insert(acc, row);
+        Ok(())
+    }
+
+    #[doc(hidden)]
+    fn retract_paged<G: Key>(
+        &self,
+        acc: &mut Self::Running,
+        row: &T,
+        _: &G,
+        _: &mut Tails,
+    ) -> Result<bool> {
+        Ok(self.retract(acc, row))
+    }
+
+    #[doc(hidden)]
+    fn current_paged<G: Key>(
+        &self,
+        acc: &Self::Running,
+        _: &G,
+        _: &mut Tails,
+    ) -> Result<Self::Out> {
+        Ok(self.current(acc))
+    }
 }
 
 /// Lowers a count. Returns `false` if it is 0.
@@ -57,6 +98,23 @@ pub trait Tally<V>: StateValue + Default {
     fn retract(&mut self, value: V) -> bool;
 
     fn current(&self) -> Self::Out;
+
+    fn tails<G: Key>(_way: &[u32]) -> Tails {
+        Tails::default()
+    }
+
+    fn insert_paged<G: Key>(&mut self, value: V, _: &G, _: &mut Tails) -> Result {
+        self.insert(value);
+        Ok(())
+    }
+
+    fn retract_paged<G: Key>(&mut self, value: V, _: &G, _: &mut Tails) -> Result<bool> {
+        Ok(self.retract(value))
+    }
+
+    fn current_paged<G: Key>(&self, _: &G, _: &mut Tails) -> Result<Self::Out> {
+        Ok(self.current())
+    }
 }
 
 impl<T, V, F, A, R> Retract<T> for OfValue<F, A, R>
@@ -77,6 +135,28 @@ where
 
     fn current(&self, tally: &R) -> R::Out {
         tally.current()
+    }
+
+    fn tails<G: Key>(&self, way: &[u32]) -> Tails {
+        R::tails::<G>(way)
+    }
+
+    fn insert_paged<G: Key>(&self, tally: &mut R, row: &T, group: &G, tails: &mut Tails) -> Result {
+        tally.insert_paged((self.value)(row), group, tails)
+    }
+
+    fn retract_paged<G: Key>(
+        &self,
+        tally: &mut R,
+        row: &T,
+        group: &G,
+        tails: &mut Tails,
+    ) -> Result<bool> {
+        tally.retract_paged((self.value)(row), group, tails)
+    }
+
+    fn current_paged<G: Key>(&self, tally: &R, group: &G, tails: &mut Tails) -> Result<R::Out> {
+        tally.current_paged(group, tails)
     }
 }
 
@@ -178,10 +258,40 @@ impl<V: StateValue + PartialOrd + Clone + Send, const IS_MAX: bool> Tally<V>
         let extreme = if IS_MAX { self.0.keys().next_back() } else { self.0.keys().next() };
         extreme.expect("a group has a row").0.clone()
     }
+
+    fn tails<G: Key>(way: &[u32]) -> Tails {
+        Tails::new::<G, Ordered<V>, u64>(way).sorted_by_type()
+    }
+
+    fn insert_paged<G: Key>(&mut self, value: V, group: &G, tails: &mut Tails) -> Result {
+        let Some(tail) = tails.after(self.0.len(), group) else {
+            self.insert(value);
+            return Ok(());
+        };
+
+        let mut counts = PagedMap::new(&mut self.0, tail);
+        let value = Ordered(value);
+        match counts.get_mut(&value)? {
+            Some(rows) => *rows += 1,
+            None => counts.insert_new(value, 1)?,
+        }
+        Ok(())
+    }
+
+    fn retract_paged<G: Key>(&mut self, value: V, group: &G, tails: &mut Tails) -> Result<bool> {
+        let Some(tail) = tails.after(self.0.len(), group) else { return Ok(self.retract(value)) };
+
+        let mut counts = PagedMap::new(&mut self.0, tail);
+        let value = Ordered(value);
+        Ok(match counts.get_mut(&value)? {
+            Some(1) => counts.remove(&value)?.is_some(),
+            rows => rows.is_some_and(count_down),
+        })
+    }
 }
 
 /// A value in the total order of `min` and `max`.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 struct Ordered<V>(V);
 
 impl<V: PartialOrd + 'static> Ord for Ordered<V> {

@@ -1,5 +1,7 @@
 //! The records of a window with the highest scores.
 
+mod running;
+
 use super::{AGGREGATE, Aggregator, Retract, is_less};
 use crate::checkpoint::{StateParameters, StateValue, canonical};
 
@@ -121,33 +123,5 @@ where
 
     fn counts_repetitions(&self) -> bool {
         true
-    }
-}
-
-impl<T, S, F> Retract<T> for Top<F>
-where
-    T: StateValue + Clone,
-    S: PartialOrd + 'static,
-    F: Fn(&T) -> S + Clone + Send + 'static,
-{
-    /// All rows, the best first: any of them may move up.
-    type Running = Vec<T>;
-
-    fn insert(&self, all: &mut Vec<T>, row: &T) {
-        all.insert(self.place(all, row).unwrap_or(all.len()), row.clone());
-    }
-
-    fn retract(&self, all: &mut Vec<T>, row: &T) -> bool {
-        let bytes = canonical::encode(row).ok();
-        let is_equal = |index: &usize| canonical::encode(&all[*index]).ok() == bytes;
-
-        // An equal row would be inserted right after it. But version 0.1.1 sorted rows with maps by the chance of their order.
-        let expected = self.place(all, row).unwrap_or(all.len()).checked_sub(1);
-        let index = expected.filter(is_equal).or_else(|| (0..all.len()).find(is_equal));
-        index.map(|index| all.remove(index)).is_some()
-    }
-
-    fn current(&self, all: &Vec<T>) -> Vec<T> {
-        all.iter().take(self.n).cloned().collect()
     }
 }

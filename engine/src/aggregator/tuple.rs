@@ -1,7 +1,8 @@
 //! A tuple of aggregators is an aggregator: it computes all their results from one entry of state.
 
-use super::{AGGREGATE, Aggregator, Retract, named};
-use crate::checkpoint::StateParameters;
+use super::{AGGREGATE, Aggregator, Retract, Tails, named};
+use crate::checkpoint::{Key, StateParameters};
+use crate::error::Result;
 
 macro_rules! tuple {
     ($($part:ident $index:tt)*) => {
@@ -60,6 +61,23 @@ macro_rules! tuple {
 
             fn current(&self, acc: &Self::Running) -> Self::Out {
                 ($(self.$index.current(&acc.$index),)*)
+            }
+
+            fn tails<Group: Key>(&self, way: &[u32]) -> Tails {
+                Tails::of_parts(vec![$(self.$index.tails::<Group>(&[way, &[$index]].concat())),*])
+            }
+
+            fn insert_paged<Group: Key>(&self, acc: &mut Self::Running, row: &T, group: &Group, tails: &mut Tails) -> Result {
+                $(self.$index.insert_paged(&mut acc.$index, row, group, &mut tails.parts[$index])?;)*
+                Ok(())
+            }
+
+            fn retract_paged<Group: Key>(&self, acc: &mut Self::Running, row: &T, group: &Group, tails: &mut Tails) -> Result<bool> {
+                Ok($(self.$index.retract_paged(&mut acc.$index, row, group, &mut tails.parts[$index])?)&&*)
+            }
+
+            fn current_paged<Group: Key>(&self, acc: &Self::Running, group: &Group, tails: &mut Tails) -> Result<Self::Out> {
+                Ok(($(self.$index.current_paged(&acc.$index, group, &mut tails.parts[$index])?,)*))
             }
         }
     };

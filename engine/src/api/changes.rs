@@ -13,7 +13,7 @@ use crate::exchange::Keyed;
 use crate::graph::{GROUPS_KIND, LATEST_KIND, OLD_ROWS_KIND, TOP_KIND};
 use crate::key_check::{KeyCheck, KeyOf};
 use crate::operators::{
-    FilterRows, GroupAggregate, Identity, Latest, Map, OldRows, Rule, Selection, SplitByGroup,
+    FilterRows, GroupsFactory, Identity, Latest, Map, OldRows, Rule, Selection, SplitByGroup,
 };
 use crate::time::millis;
 use serde::Serialize;
@@ -195,7 +195,7 @@ impl<G: Key + Send, T: Record, U: KeyedUpstream<G, Change<G, T>>> GroupedRows<G,
         A: Retract<T, Out: Serialize, Running: Send>,
     {
         self.0.report(GROUPS_KIND, aggregator.invalid_setting());
-        self.0.install(GROUPS_KIND, GroupAggregate::new(aggregator))
+        self.0.install(GROUPS_KIND, GroupsFactory(aggregator))
     }
 }
 

@@ -45,6 +45,14 @@ impl Resumption {
         all
     }
 
+    pub(super) fn count_misfits(&self, graph: &JobGraph, restored: &RestoredJob) -> usize {
+        let all = self.parameters.iter();
+        all.filter(|(operator, present)| {
+            !restored.differences(&graph.uid(**operator), present).is_empty()
+        })
+        .count()
+    }
+
     /// Describes what an operator that resumes does differently from the one that saved its state.
     pub(super) fn find_notices(
         &self,

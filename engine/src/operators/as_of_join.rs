@@ -4,17 +4,25 @@
 //! watermark, only the last one is kept.
 
 use super::scheduled::{Entry, Scheduled, require_event_time};
-use super::waiting::Waiting;
+use super::waiting::{Waiting, WaitingPages};
 use crate::build::OpenContext;
 use crate::checkpoint::{Key, Millis, StateParameters, StateValue, StateVisitor};
 use crate::error::Result;
 use crate::exchange::{Either, Keyed};
 use crate::operator::{Operator, Progress};
 use crate::stage::Collector;
+use crate::state::paged::{ByTime, LIMITS, Pages, Timeline, TimelinePages, TimelineTail};
 use crate::time::Timestamp;
 use crate::window::{LateRecords, TimeKind};
 use serde::{Deserialize, Serialize};
+use std::cmp::Ordering;
 use std::collections::VecDeque;
+
+const STATE: &str = "sides";
+
+/// The ways to the two heads in an entry.
+const WAITING: &[u32] = &[];
+const VERSIONS: &[u32] = &[1];
 
 /// The rules by which a version is valid.
 #[derive(Clone, Copy, Debug)]
@@ -51,21 +59,41 @@ impl<B> Copy for Expiry<B> {}
 #[derive(Serialize, Deserialize)]
 struct Versions<B>(VecDeque<(Timestamp, B)>);
 
-impl<B> Versions<B> {
-    fn insert(&mut self, at: Timestamp, version: B) {
-        match self.0.binary_search_by_key(&at, |(since, _)| *since) {
-            Ok(index) => self.0[index].1 = version,
-            // Most keys never get a second version, for which an insertion would reserve room.
-            Err(_) if self.0.is_empty() => self.0 = VecDeque::from([(at, version)]),
-            Err(index) => self.0.insert(index, (at, version)),
+impl<B: StateValue> Versions<B> {
+    fn with_tail<'a, K: Key>(
+        &'a mut self,
+        key: &'a K,
+        tails: &'a mut TimelinePages<K, B>,
+    ) -> Result<Timeline<'a, K, B>> {
+        Timeline::new(&mut self.0, tails.tree(key, VERSIONS), &ByTime, ())
+    }
+
+    fn insert<K: Key>(
+        &mut self,
+        key: &K,
+        tails: &mut TimelinePages<K, B>,
+        at: Timestamp,
+        version: B,
+    ) -> Result {
+        let mut all = self.with_tail(key, tails)?;
+        let index = all.partition_point(|since| *since < at)?;
+        if all.get(index)?.is_some_and(|(since, _)| *since == at) {
+            all.item_mut(index)?.1 = version;
+        } else {
+            all.insert((at, version), Ordering::Greater)?;
         }
+        Ok(())
     }
 
     #[inline]
-    fn valid_at(&self, at: Timestamp, validity: Validity) -> Option<&B> {
-        let begun = self.0.partition_point(|(since, _)| *since <= at);
-        let (since, version) = &self.0[begun.checked_sub(1)?];
-        validity.end(*since).is_none_or(|end| at <= end).then_some(version)
+    fn valid_at<'a, K: Key>(
+        &'a self,
+        tail: &'a mut TimelineTail<'_, K, B>,
+        at: Timestamp,
+        validity: Validity,
+    ) -> Result<Option<&'a B>> {
+        let Some((since, version)) = tail.last_until(&self.0, at)? else { return Ok(None) };
+        Ok(validity.end(*since).is_none_or(|end| at <= end).then_some(version))
     }
 
     /// Returns the watermark from which the oldest version is no longer needed.
@@ -94,15 +122,22 @@ impl<A, B> Default for Sides<A, B> {
     }
 }
 
-impl<A, B> Sides<A, B> {
-    fn remove_expired(&mut self, watermark: Timestamp, expiry: Expiry<B>) {
+impl<A: StateValue, B: StateValue> Sides<A, B> {
+    fn remove_expired<K: Key>(
+        &mut self,
+        key: &K,
+        tails: &mut TimelinePages<K, B>,
+        watermark: Timestamp,
+        expiry: Expiry<B>,
+    ) -> Result {
         // Records that wait for room still need their versions.
         if self.waiting.earliest().is_some_and(|at| at <= watermark) {
-            return;
+            return Ok(());
         }
         while self.versions.expires(expiry).is_some_and(|at| at <= watermark) {
-            self.versions.0.pop_front();
+            self.versions.with_tail(key, tails)?.remove(0)?;
         }
+        Ok(())
     }
 }
 
@@ -123,6 +158,8 @@ impl<A: StateValue, B: StateValue> Entry for Sides<A, B> {
 /// Emits `function(record, version)` for each record of the first stream, with that record's time.
 pub(crate) struct AsOfJoin<K, A: StateValue, B: StateValue, F> {
     keys: Scheduled<K, Sides<A, B>>,
+    waiting: Box<WaitingPages<K, A>>,
+    versions: Box<TimelinePages<K, B>>,
     function: F,
     late: LateRecords<A>,
 }
@@ -131,6 +168,8 @@ impl<K: Key, A: StateValue, B: StateValue, F> AsOfJoin<K, A, B, F> {
     pub(crate) fn new(validity: Validity, function: F, late: LateRecords<A>) -> Self {
         AsOfJoin {
             keys: Scheduled::new(Expiry { validity, is_deletion: |_| false }),
+            waiting: Box::new(Pages::at(WAITING, STATE, LIMITS)),
+            versions: Box::new(Pages::at(VERSIONS, STATE, LIMITS)),
             function,
             late,
         }
@@ -156,19 +195,17 @@ impl<K: Key, A: StateValue, B: StateValue, F> AsOfJoin<K, A, B, F> {
         }
 
         self.keys.change(hash, key, |sides| {
-            sides.versions.insert(at, version);
-            sides.remove_expired(watermark, expiry);
-        })
+            sides.versions.insert(key, &mut self.versions, at, version)?;
+            sides.remove_expired(key, &mut self.versions, watermark, expiry)
+        })?
     }
 }
 
 impl<K: Key, A: StateValue, B: StateValue, F: Clone> Clone for AsOfJoin<K, A, B, F> {
     fn clone(&self) -> Self {
-        AsOfJoin {
-            keys: Scheduled::new(self.keys.setting),
-            function: self.function.clone(),
-            late: self.late.clone(),
-        }
+        let Expiry { validity, is_deletion } = self.keys.setting;
+        AsOfJoin::new(validity, self.function.clone(), self.late.clone())
+            .with_deletions(is_deletion)
     }
 }
 
@@ -204,7 +241,10 @@ where
         if validity.time == TimeKind::Event {
             require_event_time(at)?;
             if at > self.keys.watermark {
-                return self.keys.change(hash, &key, |sides| sides.waiting.push(at, record));
+                let tail = self.waiting.tree(&key, WAITING);
+                return self
+                    .keys
+                    .change(hash, &key, |sides| sides.waiting.push(tail, at, record))?;
             }
             if self.late.has_output() {
                 self.late.emit(at, record);
@@ -213,8 +253,11 @@ where
             self.late.count();
         }
 
-        let version =
-            self.keys.get(hash, &key)?.and_then(|sides| sides.versions.valid_at(at, validity));
+        let mut tail = self.versions.tree(&key, VERSIONS);
+        let version = match self.keys.get(hash, &key)? {
+            Some(sides) => sides.versions.valid_at(&mut tail, at, validity)?,
+            None => None,
+        };
         (self.function)(&record, version).map_or(Ok(()), |result| out.collect(at, result))
     }
 
@@ -226,17 +269,22 @@ where
     fn resume<C: Collector<O>>(&mut self, out: &mut C) -> Result<Progress> {
         let Scheduled { setting: expiry, watermark, .. } = self.keys;
 
-        self.keys.visit_due(out, |_, sides, budget, out| {
-            let join =
-                |at, record| (self.function)(&record, sides.versions.valid_at(at, expiry.validity));
-            sides.waiting.release(watermark, budget, out, join)?;
-            sides.remove_expired(watermark, expiry);
-            Ok(())
+        self.keys.visit_due(out, |key, sides, budget, out| {
+            let mut tail = self.versions.tree(key, VERSIONS);
+            let join = |at, record| {
+                let version = sides.versions.valid_at(&mut tail, at, expiry.validity)?;
+                Ok((self.function)(&record, version))
+            };
+            sides.waiting.release(self.waiting.tree(key, WAITING), watermark, budget, out, join)?;
+            sides.remove_expired(key, &mut self.versions, watermark, expiry)
         })
     }
 
     fn state(&mut self, state: &mut StateVisitor<'_>) -> Result {
-        self.keys.state("sides", state)
+        let has_tails = self.keys.setting.validity.time == TimeKind::Event;
+        self.keys.state(STATE, state)?;
+        self.waiting.state::<Sides<A, B>>(has_tails, state)?;
+        self.versions.state::<Sides<A, B>>(has_tails, state)
     }
 
     fn state_parameters(&self) -> StateParameters {

@@ -10,6 +10,7 @@ use crate::stage::Collector;
 use crate::time::Timestamp;
 use crate::window::LateRecords;
 use serde::{Deserialize, Serialize};
+use std::collections::VecDeque;
 
 /// Emits a record at once, unless an emitted one of its key is less than an interval away.
 pub struct FirstWithin<K, T> {
@@ -21,7 +22,7 @@ pub struct FirstWithin<K, T> {
 /// behind, so most keys allocate nothing.
 #[derive(Default, Serialize, Deserialize)]
 struct Emitted {
-    earlier: Vec<Timestamp>,
+    earlier: VecDeque<Timestamp>,
     last: Option<Timestamp>,
 }
 
@@ -61,7 +62,7 @@ impl Entry for Emitted {
 
     #[inline]
     fn due(&self, interval: i64) -> Option<Timestamp> {
-        self.earlier.first().or(self.last.as_ref()).map(|time| reach(*time, interval))
+        self.earlier.front().or(self.last.as_ref()).map(|time| reach(*time, interval))
     }
 
     #[inline]

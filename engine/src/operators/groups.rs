@@ -1,13 +1,14 @@
 //! Keeps an aggregate for each group of a table's rows, while the rows change.
 
-use crate::aggregator::Retract;
+use crate::aggregator::{GROUPS, Retract, Tails};
 use crate::build::OpenContext;
 use crate::change::{Change, Repetitions};
+use crate::checkpoint::schema::Shape;
 use crate::checkpoint::{Key, StateParameters, StateVisitor};
 use crate::error::{Error, Result};
 use crate::exchange::Keyed;
 use crate::key_check::KeyCheck;
-use crate::operator::Operator;
+use crate::operator::{Operator, OperatorFactory};
 use crate::stage::Collector;
 use crate::state::BackedTable;
 use crate::time::Timestamp;
@@ -98,26 +99,47 @@ struct Group<A> {
     acc: A,
 }
 
+/// The way to the accumulator in a [`Group`].
+const ACCUMULATOR: &[u32] = &[1];
+
+/// Creates the [`GroupAggregate`] of each subtask from its aggregator.
+#[derive(Clone)]
+pub(crate) struct GroupsFactory<A>(pub A);
+
+impl<G: Key, T: 'static, A: Retract<T, Out: Serialize>> OperatorFactory<Keyed<G, Change<G, T>>>
+    for GroupsFactory<A>
+{
+    type Op = GroupAggregate<G, T, A>;
+
+    fn operator(self) -> Self::Op {
+        GroupAggregate::new(self.0)
+    }
+
+    fn operator_parameters(&self) -> StateParameters {
+        parameters_of(&self.0)
+    }
+}
+
+fn parameters_of<T>(aggregator: &impl Retract<T>) -> StateParameters {
+    StateParameters::of_kind("groups of rows").and(aggregator.state_parameters())
+}
+
 /// Takes changes whose key is their group.
 pub(crate) struct GroupAggregate<G, T, A: Retract<T>> {
     aggregator: A,
     groups: BackedTable<G, Group<A::Running>>,
+    tails: Tails,
     repetitions: Repetitions,
 }
 
-impl<G, T, A: Retract<T>> GroupAggregate<G, T, A> {
-    pub fn new(aggregator: A) -> Self {
+impl<G: Key, T, A: Retract<T>> GroupAggregate<G, T, A> {
+    fn new(aggregator: A) -> Self {
         GroupAggregate {
+            tails: aggregator.tails::<G>(ACCUMULATOR),
             aggregator,
             groups: BackedTable::default(),
             repetitions: Repetitions::default(),
         }
-    }
-}
-
-impl<G, T, A: Retract<T>> Clone for GroupAggregate<G, T, A> {
-    fn clone(&self) -> Self {
-        GroupAggregate::new(self.aggregator.clone())
     }
 }
 
@@ -133,14 +155,19 @@ impl<G: Key, T: 'static, A: Retract<T, Out: Serialize>> Operator<Keyed<G, Change
         out: &mut C,
     ) -> Result {
         let Keyed { hash, key, value: change } = record;
-        let result = |group: &Group<A::Running>| {
-            (group.rows > 0).then(|| self.aggregator.current(&group.acc))
+        let GroupAggregate { aggregator, tails, .. } = self;
+        let result = |group: &Group<A::Running>, tails: &mut Tails| {
+            (group.rows > 0)
+                .then(|| aggregator.current_paged(&group.acc, &change.key, tails))
+                .transpose()
         };
         let group = self.groups.get_or_insert_with(hash, key, Group::default)?;
-        let before = result(group);
+        let before = result(group, tails)?;
 
         if let Some(old) = &change.before {
-            if group.rows == 0 || !self.aggregator.retract(&mut group.acc, old) {
+            if group.rows == 0
+                || !aggregator.retract_paged(&mut group.acc, old, &change.key, tails)?
+            {
                 return Err(never_added());
             }
 
@@ -148,14 +175,15 @@ impl<G: Key, T: 'static, A: Retract<T, Out: Serialize>> Operator<Keyed<G, Change
             group.rows -= 1;
             if group.rows == 0 {
                 *group = Group::default();
+                tails.clear(&change.key)?;
             }
         }
         if let Some(new) = &change.after {
-            self.aggregator.insert(&mut group.acc, new);
+            aggregator.insert_paged(&mut group.acc, new, &change.key, tails)?;
             group.rows += 1;
         }
 
-        let after = result(group);
+        let after = result(group, tails)?;
         if after.is_none() {
             self.groups.remove(hash, &change.key)?;
         }
@@ -166,11 +194,12 @@ impl<G: Key, T: 'static, A: Retract<T, Out: Serialize>> Operator<Keyed<G, Change
     }
 
     fn state(&mut self, state: &mut StateVisitor<'_>) -> Result {
-        state.keyed("groups", &mut self.groups)
+        state.keyed(GROUPS, &mut self.groups)?;
+        self.tails.state(Shape::of::<Group<A::Running>>, state)
     }
 
     fn state_parameters(&self) -> StateParameters {
-        StateParameters::of_kind("groups of rows").and(self.aggregator.state_parameters())
+        parameters_of(&self.aggregator)
     }
 }
 
@@ -181,3 +210,6 @@ fn never_added() -> Error {
          the same result for a row, so after a change of one, start the job from scratch",
     )
 }
+
+#[cfg(test)]
+mod tests;

@@ -4,7 +4,7 @@
 //! So the records wait here once more, and event time advances from one to the next.
 
 use super::scheduled::Scheduled;
-use super::waiting::Waiting;
+use super::waiting::{Waiting, WaitingPages};
 use crate::build::OpenContext;
 use crate::channel::Signal;
 use crate::checkpoint::{Key, StateParameters, StateValue, StateVisitor};
@@ -13,8 +13,11 @@ use crate::exchange::Keyed;
 use crate::operator::{Operator, OperatorFactory, Progress};
 use crate::stage::{Collector, EmitBudget};
 use crate::state::Timer;
+use crate::state::paged::{LIMITS, Pages};
 use crate::time::Timestamp;
 use std::time::Duration;
+
+const STATE: &str = "$waiting";
 
 /// Visits may load entries into memory, whose limit is enforced only between turns.
 const MAX_STEPS_PER_TURN: usize = 4096;
@@ -53,6 +56,7 @@ pub(crate) struct Interleaved<K, T: StateValue, Op> {
 /// The records that wait, and the progress towards the watermark.
 struct Order<K, T: StateValue> {
     keys: Scheduled<K, Waiting<T>>,
+    tails: WaitingPages<K, T>,
     /// The key whose records come next, once the timers before them have fired.
     next: Option<Timer<K>>,
     /// The last watermark that the operator has got.
@@ -67,6 +71,7 @@ impl<K: Key, T: StateValue> Default for Order<K, T> {
     fn default() -> Self {
         Order {
             keys: Scheduled::new(()),
+            tails: Pages::of(STATE, LIMITS),
             next: None,
             shown: Timestamp::MIN,
             is_suspended: false,
@@ -126,10 +131,11 @@ impl<K: Key, T: StateValue> Order<K, T> {
         Op: Operator<Keyed<K, T>>,
         C: Collector<Op::Out>,
     {
+        let mut tail = self.tails.tree(&due.key, &[]);
         self.keys.visit(&due, |waiting| {
             while waiting.earliest().is_some_and(|at| at <= due.at)
                 && budget.allows(out)
-                && let Some((at, value)) = waiting.pop()
+                && let Some((at, value)) = waiting.pop(&mut tail)?
             {
                 inner.process(at, Keyed { hash: due.hash, key: due.key.clone(), value }, out)?;
             }
@@ -157,7 +163,8 @@ impl<K: Key, T: StateValue, Op: Operator<Keyed<K, T>>> Operator<Keyed<K, T>>
         match &mut self.order {
             Some(order) if at > order.keys.watermark => {
                 let Keyed { hash, key, value } = record;
-                order.keys.change(hash, &key, |waiting| waiting.push(at, value))
+                let tail = order.tails.tree(&key, &[]);
+                order.keys.change(hash, &key, |waiting| waiting.push(tail, at, value))?
             }
             _ => self.inner.process(at, record, out),
         }
@@ -194,10 +201,9 @@ impl<K: Key, T: StateValue, Op: Operator<Keyed<K, T>>> Operator<Keyed<K, T>>
 
     fn state(&mut self, state: &mut StateVisitor<'_>) -> Result {
         self.inner.state(state)?;
-        match &mut self.order {
-            Some(order) => order.keys.named_state("$waiting", "$waiting timers", state),
-            None => Ok(()),
-        }
+        let Some(order) = &mut self.order else { return Ok(()) };
+        order.keys.named_state(STATE, "$waiting timers", state)?;
+        order.tails.state::<Waiting<T>>(true, state)
     }
 
     fn state_parameters(&self) -> StateParameters {

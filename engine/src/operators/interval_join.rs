@@ -5,6 +5,7 @@
 //! in steps of a quarter of the interval. So a key is visited only a few times per interval,
 //! however often the watermark advances.
 
+mod sides;
 mod sweep;
 
 use crate::build::OpenContext;
@@ -19,9 +20,10 @@ use crate::stage::{Collector, EmitBudget};
 use crate::state::{BackedTable, SpilledDeadlines};
 use crate::time::Timestamp;
 use crate::window::LateRecords;
-use serde::{Deserialize, Serialize};
+use sides::{Lines, STATE, Sides, Tails};
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::Hash;
+use std::ops::Range;
 
 /// Steps per interval in which expired records are removed. Few steps mean few visits of each key.
 const STEPS_PER_INTERVAL: i64 = 4;
@@ -83,75 +85,21 @@ pub struct Pair<'a, K> {
     pub second_at: Timestamp,
 }
 
-/// Records in the order of event time; equal times in order of arrival.
-type Line<T> = VecDeque<(Timestamp, T)>;
-
-#[derive(Serialize, Deserialize)]
-struct Sides<A, B> {
-    first: Line<A>,
-    second: Line<B>,
-}
-
-impl<A, B> Sides<A, B> {
-    fn new() -> Self {
-        Sides { first: VecDeque::new(), second: VecDeque::new() }
-    }
-
-    /// Removes the records that can't find another partner.
-    #[inline]
-    fn prune(&mut self, interval: &Interval, watermark: Timestamp) {
-        while self.first.front().is_some_and(|(at, _)| interval.first_expires(*at) <= watermark) {
-            self.first.pop_front();
-        }
-        while self.second.front().is_some_and(|(at, _)| interval.second_expires(*at) <= watermark) {
-            self.second.pop_front();
-        }
-    }
-
-    /// Returns the time at which the next record expires.
-    fn expires(&self, interval: &Interval) -> Option<Timestamp> {
-        let first = self.first.front().map(|(at, _)| interval.first_expires(*at));
-        let second = self.second.front().map(|(at, _)| interval.second_expires(*at));
-        first.into_iter().chain(second).min()
-    }
-}
-
-/// Inserts a record in the order of time and returns its index.
-#[inline]
-fn insert<T>(line: &mut Line<T>, at: Timestamp, value: T) -> usize {
-    // Records usually come in order of time, so the search is rare.
-    let index = match line.back() {
-        Some((last, _)) if *last > at => line.partition_point(|(other, _)| *other <= at),
-        _ => line.len(),
-    };
-    line.insert(index, (at, value));
-    index
-}
-
-/// Returns the range of indexes of the records from `from` to `to`, both included.
-#[inline]
-fn between<T>(line: &Line<T>, from: i64, to: i64) -> (usize, usize) {
-    let begin = line.partition_point(|(at, _)| at.0 < from);
-    (begin, line.partition_point(|(at, _)| at.0 <= to).max(begin))
-}
-
 /// Record with the partners that still have to be emitted.
-struct Matching<K> {
-    hash: u64,
-    key: K,
+struct Matching {
     /// Index of the record on its side.
     position: Either<usize, usize>,
-    /// Indexes of the next and after the last partner on the other side.
-    next: usize,
-    end: usize,
+    /// Indexes of the partners on the other side.
+    partners: Range<usize>,
 }
 
-impl<K> Matching<K> {
+impl Matching {
     /// Emits the record's pairs. Returns `false` if the rest must wait for room.
     #[inline]
-    fn emit<A, B, F, I, C>(
+    fn emit<K: Key, A: StateValue, B: StateValue, F, I, C>(
         &mut self,
-        sides: &Sides<A, B>,
+        key: &K,
+        lines: &mut Lines<'_, K, A, B>,
         function: &mut F,
         budget: &mut EmitBudget,
         out: &mut C,
@@ -161,25 +109,25 @@ impl<K> Matching<K> {
         I: IntoIterator,
         C: Collector<I::Item>,
     {
-        while self.next < self.end {
+        while !self.partners.is_empty() {
             if !budget.renew(out) {
                 return Ok(false);
             }
 
             let (i, j) = match self.position {
-                Either::First(i) => (i, self.next),
-                Either::Second(j) => (self.next, j),
+                Either::First(i) => (i, self.partners.start),
+                Either::Second(j) => (self.partners.start, j),
             };
-            let (first_at, first) = &sides.first[i];
-            let (second_at, second) = &sides.second[j];
-            let pair = Pair { key: &self.key, first_at: *first_at, second_at: *second_at };
+            let (first_at, first) = lines.first.item(i)?;
+            let (second_at, second) = lines.second.item(j)?;
+            let pair = Pair { key, first_at: *first_at, second_at: *second_at };
             let at = (*first_at).max(*second_at);
 
             for value in function(pair, first, second) {
                 out.collect(at, value)?;
                 budget.spend();
             }
-            self.next += 1;
+            self.partners.start += 1;
         }
         Ok(true)
     }
@@ -197,6 +145,7 @@ pub struct IntervalJoin<K, A, B, F> {
     interval: Interval,
     function: F,
     sides: BackedTable<K, Sides<A, B>>,
+    tails: Box<Tails<K, A, B>>,
     /// Keys by the step in which their expired records are removed; each key has one entry.
     sweeps: BTreeMap<i64, Vec<(u64, K)>>,
     /// Entries of `sweeps` in the backing store, used if they may exceed memory.
@@ -205,8 +154,8 @@ pub struct IntervalJoin<K, A, B, F> {
     watermark: Timestamp,
     /// Last watermark that was forwarded. Records that can't find a partner after it are removed.
     forwarded_watermark: Timestamp,
-    /// Record whose pairs wait for room, and the records after it.
-    matching: Option<Matching<K>>,
+    /// Record whose pairs wait for room, with its hash and key, and the records after it.
+    matching: Option<(u64, K, Matching)>,
     waiting: VecDeque<Waiting<K, A, B>>,
     budget: EmitBudget,
     late: LateRecords<Either<A, B>>,
@@ -231,6 +180,7 @@ impl<K: Hash + Eq, A, B, F> IntervalJoin<K, A, B, F> {
             interval,
             function,
             sides: BackedTable::default(),
+            tails: Box::default(),
             sweeps: BTreeMap::new(),
             spilled_sweeps: SpilledDeadlines::default(),
             watermark: Timestamp::MIN,
@@ -293,7 +243,6 @@ where
         let interval = self.interval;
         // Records that waited for room may need partners that the newest watermark excludes.
         let watermark = self.forwarded_watermark;
-        let Interval { lower, upper } = interval;
 
         let sides = match self.sides.get_mut(hash, &key)? {
             Some(sides) => sides,
@@ -303,28 +252,14 @@ where
                 self.sides.insert_new(hash, key.clone(), Sides::new())?
             }
         };
-        sides.prune(&interval, watermark);
+        let mut lines = self.tails.lines(&key, sides)?;
+        lines.prune(&interval, watermark)?;
+        let (position, partners) = lines.insert(interval, at, value)?;
 
-        let (position, (next, end)) = match value {
-            Either::First(value) => {
-                let (from, to) = (at.0.saturating_add(lower), at.0.saturating_add(upper));
-                let index = insert(&mut sides.first, at, value);
-                (Either::First(index), between(&sides.second, from, to))
-            }
-            Either::Second(value) => {
-                let (from, to) = (at.0.saturating_sub(upper), at.0.saturating_sub(lower));
-                let index = insert(&mut sides.second, at, value);
-                (Either::Second(index), between(&sides.first, from, to))
-            }
-        };
-        if next == end {
-            return Ok(true);
-        }
-
-        let mut matching = Matching { hash, key, position, next, end };
-        let done = matching.emit(sides, &mut self.function, &mut self.budget, out)?;
+        let mut matching = Matching { position, partners };
+        let done = matching.emit(&key, &mut lines, &mut self.function, &mut self.budget, out)?;
         if !done {
-            self.matching = Some(matching);
+            self.matching = Some((hash, key, matching));
         }
         Ok(done)
     }
@@ -332,14 +267,15 @@ where
     /// Continues after a lack of room. Returns `true` once all pairs are emitted.
     #[cold]
     fn resume_matching<C: Collector<I::Item>>(&mut self, out: &mut C) -> Result<bool> {
-        if let Some(matching) = &mut self.matching {
-            if let Some(sides) = self.sides.get(matching.hash, &matching.key)?
-                && !matching.emit(sides, &mut self.function, &mut self.budget, out)?
-            {
+        if let Some((hash, key, matching)) = &mut self.matching
+            && let Some(sides) = self.sides.get_mut(*hash, key)?
+        {
+            let mut lines = self.tails.lines(key, sides)?;
+            if !matching.emit(key, &mut lines, &mut self.function, &mut self.budget, out)? {
                 return Ok(false);
             }
-            self.matching = None;
         }
+        self.matching = None;
 
         while let Some((at, record)) = self.waiting.pop_front() {
             if !self.join(at, record, out)? {
@@ -422,7 +358,8 @@ where
 
     fn state(&mut self, state: &mut StateVisitor<'_>) -> Result {
         let types = (stored_name::<K>(), stored_name::<(A, B)>());
-        state.keyed("sides", &mut Named(&mut self.sides, types))?;
+        state.keyed(STATE, &mut Named(&mut self.sides, types))?;
+        self.tails.state(state)?;
 
         let rebuild = self.spilled_sweeps.state(state, "sweeps")?;
         if state.spills() {

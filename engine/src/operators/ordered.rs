@@ -1,19 +1,23 @@
 //! Sorts the records of each key by event time.
 
 use super::scheduled::{Entry, Scheduled, require_event_time};
-use super::waiting::Waiting;
+use super::waiting::{Waiting, WaitingPages};
 use crate::build::OpenContext;
 use crate::checkpoint::{Key, StateParameters, StateValue, StateVisitor};
 use crate::error::Result;
 use crate::exchange::Keyed;
 use crate::operator::{Operator, Progress};
 use crate::stage::Collector;
+use crate::state::paged::{LIMITS, Pages};
 use crate::time::Timestamp;
 use crate::window::LateRecords;
+
+const STATE: &str = "waiting";
 
 /// Holds each record until the watermark reaches it.
 pub struct InEventTimeOrder<K, T: StateValue> {
     keys: Scheduled<K, Waiting<T>>,
+    tails: Box<WaitingPages<K, T>>,
     pub(crate) late: LateRecords<T>,
 }
 
@@ -31,7 +35,11 @@ impl<T: StateValue> Entry for Waiting<T> {
 
 impl<K: Key, T: StateValue> InEventTimeOrder<K, T> {
     pub(crate) fn new(late: LateRecords<T>) -> Self {
-        InEventTimeOrder { keys: Scheduled::new(()), late }
+        InEventTimeOrder {
+            keys: Scheduled::new(()),
+            tails: Box::new(Pages::of(STATE, LIMITS)),
+            late,
+        }
     }
 }
 
@@ -62,7 +70,9 @@ impl<K: Key, T: StateValue> Operator<Keyed<K, T>> for InEventTimeOrder<K, T> {
             return Ok(());
         }
 
-        self.keys.change(record.hash, &record.key, |waiting| waiting.push(at, record.value))
+        let tail = self.tails.tree(&record.key, &[]);
+        self.keys
+            .change(record.hash, &record.key, |waiting| waiting.push(tail, at, record.value))?
     }
 
     fn watermark<C: Collector<T>>(&mut self, at: Timestamp, out: &mut C) -> Result<Progress> {
@@ -72,13 +82,15 @@ impl<K: Key, T: StateValue> Operator<Keyed<K, T>> for InEventTimeOrder<K, T> {
 
     fn resume<C: Collector<T>>(&mut self, out: &mut C) -> Result<Progress> {
         let watermark = self.keys.watermark;
-        self.keys.visit_due(out, |_, waiting, budget, out| {
-            waiting.release(watermark, budget, out, |_, record| Some(record))
+        self.keys.visit_due(out, |key, waiting, budget, out| {
+            let tail = self.tails.tree(key, &[]);
+            waiting.release(tail, watermark, budget, out, |_, record| Ok(Some(record)))
         })
     }
 
     fn state(&mut self, state: &mut StateVisitor<'_>) -> Result {
-        self.keys.state("waiting", state)
+        self.keys.state(STATE, state)?;
+        self.tails.state::<Waiting<T>>(true, state)
     }
 
     fn state_parameters(&self) -> StateParameters {

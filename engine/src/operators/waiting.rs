@@ -1,11 +1,19 @@
 //! The records of one key that wait for the watermark.
+//!
+//! Many records continue in a tail. The heap always has the earliest one, and any of the others.
 
+use crate::checkpoint::{Key, StateValue};
 use crate::error::Result;
 use crate::stage::{Collector, EmitBudget};
+use crate::state::paged::{LIMITS, Pages, Tree};
 use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
+
+/// The tails of all keys, sorted by time and arrival.
+pub(super) type WaitingPages<K, T> = Pages<K, (Timestamp, u64), Held<T>>;
+type Tail<'a, K, T> = Tree<'a, K, (Timestamp, u64), Held<T>>;
 
 /// Releases records in the order of their times, and equal times in the order of arrival. A sorted list would take
 /// quadratic time for a busy key whose records are out of order.
@@ -21,11 +29,20 @@ impl<T> Default for Waiting<T> {
     }
 }
 
-impl<T> Waiting<T> {
+impl<T: StateValue> Waiting<T> {
     #[inline]
-    pub fn push(&mut self, at: Timestamp, record: T) {
+    pub fn push<K: Key>(&mut self, tail: Tail<'_, K, T>, at: Timestamp, record: T) -> Result {
         self.records.push(Held { at, arrival: self.arrivals, record });
         self.arrivals += 1;
+        if self.records.len() > 2 * tail.head_capacity() { self.cut(tail) } else { Ok(()) }
+    }
+
+    /// Moves all but the earliest records into the tail.
+    #[cold]
+    fn cut<K: Key>(&mut self, mut tail: Tail<'_, K, T>) -> Result {
+        let mut in_order = std::mem::take(&mut self.records).into_sorted_vec().into_iter().rev();
+        self.records.extend(in_order.by_ref().take(LIMITS.head));
+        in_order.try_for_each(|held| tail.insert_new((held.at, held.arrival), held))
     }
 
     #[inline]
@@ -35,24 +52,29 @@ impl<T> Waiting<T> {
 
     /// Removes the earliest record.
     #[inline]
-    pub fn pop(&mut self) -> Option<(Timestamp, T)> {
-        self.records.pop().map(|held| (held.at, held.record))
+    pub fn pop<K: Key>(&mut self, tail: &mut Tail<'_, K, T>) -> Result<Option<(Timestamp, T)>> {
+        if tail.count_after(self.records.len())? > 0 {
+            let (_, next) = tail.at(0)?.remove()?;
+            self.records.push(next);
+        }
+        Ok(self.records.pop().map(|held| (held.at, held.record)))
     }
 
     /// Removes the records up to `watermark`, as far as the budget allows, and emits the `result` of each.
     #[inline]
-    pub fn release<O, C: Collector<O>>(
+    pub fn release<K: Key, O, C: Collector<O>>(
         &mut self,
+        mut tail: Tail<'_, K, T>,
         watermark: Timestamp,
         budget: &mut EmitBudget,
         out: &mut C,
-        mut result: impl FnMut(Timestamp, T) -> Option<O>,
+        mut result: impl FnMut(Timestamp, T) -> Result<Option<O>>,
     ) -> Result {
         while self.earliest().is_some_and(|at| at <= watermark)
             && budget.allows(out)
-            && let Some((at, record)) = self.pop()
+            && let Some((at, record)) = self.pop(&mut tail)?
         {
-            if let Some(result) = result(at, record) {
+            if let Some(result) = result(at, record)? {
                 out.collect(at, result)?;
             }
         }
@@ -66,7 +88,7 @@ impl<T> Waiting<T> {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Held<T> {
+pub(super) struct Held<T> {
     at: Timestamp,
     arrival: u64,
     record: T,

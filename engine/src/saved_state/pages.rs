@@ -7,6 +7,7 @@ use crate::checkpoint::entry_type::RawEntry;
 use crate::checkpoint::schema::Input;
 use crate::error::Result;
 use crate::state::paged::Tails;
+use std::borrow::Cow;
 use std::collections::HashMap;
 
 /// The stored pages of one key, by their numbers.
@@ -58,22 +59,15 @@ impl<'a> SavedPages<'a> {
         Ok(self.by_key.remove(key))
     }
 
-    /// Calls `visit` with an entry and all that its pages have.
-    pub fn visit_whole(
-        &mut self,
-        entry: RawEntry<'_>,
-        visit: &mut dyn FnMut(RawEntry<'_>) -> Result,
-    ) -> Result {
-        let Some(mut pages) = self.take(entry.key)? else { return visit(entry) };
+    /// Adds all that the pages of a key have to its stored value.
+    pub fn append_to(&mut self, key: &[u8], value: &mut Cow<'_, [u8]>) -> Result {
+        let Some(mut pages) = self.take(key)? else { return Ok(()) };
         let mut tails = Tails {
             page_shape: &self.page_type.value,
             read: &mut |number| Ok(pages.read.remove(&number)),
             max_bytes: usize::MAX,
         };
-
-        let mut value = entry.value.to_vec();
-        tails.append_to(&mut value, &self.owner_type.value)?;
-        visit(RawEntry { value: &value, ..entry })
+        tails.append_to(value.to_mut(), &self.owner_type.value)
     }
 }
 

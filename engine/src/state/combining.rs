@@ -4,7 +4,7 @@ use super::entry::ValueEntry;
 use super::registry::{KeyScope, KeyedStates};
 use super::store::Table;
 use super::ttl::{Expiring, Forever, Lifetime, StateTtl};
-use crate::aggregator::Aggregator;
+use crate::aggregation::Aggregator;
 use crate::checkpoint::{Key, StateValue};
 use crate::error::Result;
 use std::marker::PhantomData;

@@ -12,13 +12,15 @@ mod map;
 mod page;
 #[cfg(test)]
 mod tests;
+mod timeline;
 mod tree;
 mod whole;
 
 pub use cursor::Cursor;
-pub use list::{ListOrder, PagedList, Place, TailIndex};
+pub use list::{ListOrder, MAX_SCANNED_ITEMS, PagedList, Place, TailIndex};
 pub use map::PagedMap;
 pub(crate) use map::SORT_AGAIN;
+pub use timeline::{ByTime, Timeline, TimelinePages, TimelineTail};
+pub(crate) use tree::{LIMITS, owner_of, owner_of_tails};
 pub use tree::{Limits, Pages, Tree};
-pub(crate) use tree::{PAGES_OF, owner_of};
 pub(crate) use whole::Tails;

@@ -2,7 +2,7 @@
 
 use super::BackedTable;
 use super::migration::Migrations;
-use super::paged::{Limits, PagedMap, Pages, SORT_AGAIN};
+use super::paged::{LIMITS, PagedMap, Pages, SORT_AGAIN};
 use super::registry::{KeyScope, KeyedStates, StateTable};
 use super::store::{nested_access, unwrap_or_unwind};
 use crate::checkpoint::{Key, StateValue, StateVisitor};
@@ -42,8 +42,7 @@ impl<K: Key> KeyedStates<K> {
         &mut self,
         name: &str,
     ) -> Result<SortedState<K, S, V>> {
-        let limits = if cfg!(test) { Limits::TINY } else { Limits::USUAL };
-        let maps = Maps { heads: BackedTable::default(), tails: Pages::of(name, limits) };
+        let maps = Maps { heads: BackedTable::default(), tails: Pages::of(name, LIMITS) };
         let table = Rc::new(Table { name: name.to_owned(), maps: maps.into() });
         self.declared.enter(table.clone())?;
         Ok(SortedState(table))

@@ -176,7 +176,10 @@ impl<A> KeySessions<A> {
 
     /// Returns the index of the session with this deadline.
     pub fn find_due(&self, due: i64) -> Option<usize> {
-        self.iter().position(|session| session.due == due)
+        // The deadline of a session that has merged is not found, and a busy key may have many later ones.
+        self.iter()
+            .take_while(|session| session.start <= due.saturating_add(1))
+            .position(|session| session.due == due)
     }
 
     /// Returns all sessions in order.

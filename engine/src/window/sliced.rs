@@ -20,9 +20,11 @@ use crate::side::SideOutput;
 use crate::stage::{Collector, EmitBudget};
 use crate::state::KeyTable;
 use crate::time::{Timestamp, millis};
+use carried::Carried;
 use std::hash::Hash;
 use std::time::Duration;
 
+mod carried;
 mod fire;
 
 /// Computes an aggregate for each key and aligned window.
@@ -45,6 +47,7 @@ pub struct SlicedWindows<K, T, A: Aggregator<T>> {
     waiting: Vec<(Timestamp, Keyed<K, T>)>,
     /// Table in which slices are merged; empty between windows.
     total: KeyTable<K, A::Acc>,
+    carried: Carried<K, A::Acc>,
     clock: Clock,
     /// Processing time of this turn; read for its first record.
     now: Option<Timestamp>,
@@ -80,6 +83,7 @@ impl<K: Hash + Eq, T, A: Aggregator<T>> SlicedWindows<K, T, A> {
             budget: EmitBudget::default(),
             waiting: Vec::new(),
             total: KeyTable::default(),
+            carried: Carried::default(),
             clock: Clock::System,
             now: None,
             late: LateRecords::new(None),
@@ -126,11 +130,7 @@ where
     {
         // `process` only finds the current slice if it is in memory.
         if let Some(index) = self.slices.current_spilled(at) {
-            let aggregator = &self.aggregator;
-            let Keyed { hash, key, value } = record;
-            let acc = self.slices.entry(index, hash, key, || aggregator.create())?;
-            aggregator.add(acc, value);
-            return Ok(());
+            return self.add_at(index, record);
         }
 
         // Windows that are due but not emitted yet must not change any more.
@@ -167,10 +167,12 @@ where
             self.schedule.lateness > 0 && (first < self.schedule.next_window || !no_key_ahead);
         let refined_key = refines.then(|| (record.hash, record.key.clone()));
 
-        let aggregator = &self.aggregator;
-        let Keyed { hash, key, value } = record;
-        let acc = self.slices.entry(index, hash, key, || aggregator.create())?;
-        aggregator.add(acc, value);
+        let is_carried = self.carried.has_slice(slice);
+        if A::MAY_HAVE_SETS && is_carried {
+            self.add_to_carried_slice(slice, index, record)?;
+        } else {
+            self.add_at(index, record)?;
+        }
         // Only a new slice can bring the next firing forward.
         if new {
             self.schedule.update(&self.slices);
@@ -180,12 +182,39 @@ where
             Some((hash, key)) => self.refine(first..=last, hash, &key, out),
             None => {
                 // Records of the current slice skip the checks above, so no key may be ahead in it.
-                if no_key_ahead {
+                if no_key_ahead && !is_carried {
                     self.slices.set_current(&self.schedule.layout, slice, index);
                 }
                 Ok(())
             }
         }
+    }
+
+    #[inline(always)]
+    fn add_at(&mut self, index: usize, Keyed { hash, key, value }: Keyed<K, T>) -> Result {
+        let acc = self.slices.entry(index, hash, key, || self.aggregator.create())?;
+        self.aggregator.add(acc, value);
+        Ok(())
+    }
+
+    fn add_to_carried_slice(
+        &mut self,
+        slice: i64,
+        index: usize,
+        Keyed { hash, key, value }: Keyed<K, T>,
+    ) -> Result {
+        let mut single = self.aggregator.create();
+        self.aggregator.add(&mut single, value);
+        let acc = self.slices.entry(index, hash, key.clone(), || self.aggregator.create())?;
+        self.aggregator.merge(acc, &single);
+
+        // The total must get only what the slice will take out of it again.
+        if self.aggregator.value_sets().is_some_and(|sets| sets.has_all_sets(acc)) {
+            self.carried.add_late(&self.aggregator, &key, slice, &single);
+        } else {
+            self.carried.forget(&key);
+        }
+        Ok(())
     }
 
     /// Returns `true` if the record's last window has fired for its key and can't be refined.

@@ -288,6 +288,11 @@ impl<K: Key, V: StateValue> Slices<K, V> {
         self.ring.get(index).map(|slice| slice.number)
     }
 
+    /// Returns the memory limit of all state, if slices are in the backing store.
+    pub fn memory_limit(&self) -> Option<u64> {
+        self.spilled.as_ref().map(|spilled| spilled.memory_limit())
+    }
+
     /// Returns the index of a slice, and `true` if it was created just now.
     pub fn enter(&mut self, number: i64) -> (usize, bool) {
         self.forget_current();
@@ -350,18 +355,19 @@ impl<K: Key, V: StateValue> Slices<K, V> {
     }
 
     /// Adds the next keys of a firing window to `into`, with their values. Returns `true` once
-    /// there are no more.
+    /// there are no more. Keys can only be skipped in a window with several slices.
     pub fn next_piece(
         &mut self,
         firing: &mut Firing<K, V>,
         merge: impl Fn(&mut V, &V),
+        is_skipped: &dyn Fn(&K) -> bool,
         into: &mut Vec<(K, V)>,
     ) -> Result<bool>
     where
         V: Clone,
     {
         match &mut self.spilled {
-            Some(spilled) => spilled.next_piece(firing, merge, into),
+            Some(spilled) => spilled.next_piece(firing, merge, is_skipped, into),
             None => Ok(true),
         }
     }

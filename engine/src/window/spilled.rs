@@ -197,6 +197,10 @@ impl<K: Key, V: StateValue> SpilledSlices<K, V> {
         }
     }
 
+    pub fn memory_limit(&self) -> u64 {
+        self.behind.reservation.memory().limit()
+    }
+
     /// Returns the memory that all slots use.
     fn bytes(&self) -> u64 {
         self.ring

@@ -1,7 +1,7 @@
 //! Starts the processes of missing workers, and checks that they have built the same job.
 
 use super::{PROCESS_POLL_INTERVAL, Workers};
-use crate::network::protocol::{Hello, VERSION};
+use crate::network::protocol::{Hello, VERSION, encode_control};
 use crate::remote::connection::{Acceptor, ConnectionSettings};
 use crate::remote::process::WorkerProcess;
 use crate::system::exit::is_crash;
@@ -60,6 +60,9 @@ impl Workers {
             {
                 let hello = incoming.greeting;
                 self.check_job(&hello, &worker.process)?;
+                if hello.earlier_graph.is_some() {
+                    incoming.link.send(encode_control(&self.job.is_earlier_plan())?);
+                }
                 self.add(&hello, worker.process, incoming.link, incoming.frames);
 
                 // Many processes on one machine hold each other up.
@@ -134,7 +137,8 @@ impl Workers {
             return differs("its executable was built from other sources".to_owned());
         }
 
-        match difference(self.job.graph(), &hello.graph) {
+        let earlier = hello.earlier_graph.as_ref().filter(|_| self.job.is_earlier_plan());
+        match difference(self.job.graph(), earlier.unwrap_or(&hello.graph)) {
             None => Ok(()),
             Some(difference) => Err(Error::user(format_args!(
                 "{name} has built another job than this process: {difference}; a job must not depend on the time, on \

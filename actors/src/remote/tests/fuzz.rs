@@ -86,6 +86,7 @@ fn control_frames(job: &Job) -> [Vec<u8>; 5] {
     let mut begun = Begun::default();
     begun.insert(OperatorId(0), vec![1, 2, 3]);
     let hello = Hello {
+        earlier_graph: None,
         token: "secret".to_owned(),
         version: "1".to_owned(),
         worker: 1,

@@ -48,6 +48,7 @@ async fn connect(job: &Job, calls: &WorkerCalls) -> (Link, OwnedReadHalf) {
     let stream = TcpStream::connect(call.master).await;
     let (reader, writer) = stream.expect("the master listens").into_split();
     let hello = Hello {
+        earlier_graph: None,
         token: call.token,
         version: VERSION.to_owned(),
         worker: 0,

@@ -41,6 +41,8 @@ impl GraphBuilder {
             wires: Arc::new(wires),
             local: self.local.clone(),
             bound: self.bound.clone(),
+            earlier_plan: None,
+            is_earlier_plan: false,
             has_exclusive_source: self.has_exclusive_source,
             resumption: self.resumption.clone(),
             views: Arc::new(self.complete_views()),

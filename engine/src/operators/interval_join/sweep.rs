@@ -58,7 +58,7 @@ impl<K: Key, A: StateValue, B: StateValue, F> IntervalJoin<K, A, B, F> {
             return Ok(());
         };
 
-        sides.prune(&self.interval, self.forwarded_watermark);
+        self.tails.lines(&key, sides)?.prune(&self.interval, self.forwarded_watermark)?;
         match sides.expires(&self.interval) {
             Some(at) => self.sweep_at(self.interval.step_of(at), hash, key),
             None => self.sides.remove(hash, &key).map(drop),

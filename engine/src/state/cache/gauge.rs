@@ -8,7 +8,7 @@ use crate::state::Size;
 const SAMPLED_ENTRIES: usize = 64;
 const MAX_SAMPLED_BUCKETS: usize = 64 * SAMPLED_ENTRIES;
 const FIELDS_PER_USE: usize = 16;
-/// The least number of uses between two samples, for each entry in them.
+/// The least number of uses between two samples, for each entry in them. While entries grow, it is 1.
 const USES_PER_ENTRY: usize = 8;
 
 #[derive(Clone, Copy, Default)]
@@ -38,6 +38,8 @@ pub(super) struct Gauge {
     ordinary: Total,
     pass: Total,
     last_pass: Total,
+    /// The last pass has found larger entries than the one before it.
+    is_growing: bool,
 }
 
 impl Gauge {
@@ -55,8 +57,9 @@ impl Gauge {
         let mut sample = Total::default();
         let mut largest = 0;
         let mut fields = 0;
+        let wanted = if self.is_growing { self.uses.max(SAMPLED_ENTRIES) } else { SAMPLED_ENTRIES };
         let end = buckets.min(self.next_bucket + MAX_SAMPLED_BUCKETS);
-        while self.next_bucket < end && sample.entries < SAMPLED_ENTRIES {
+        while self.next_bucket < end && sample.entries < wanted {
             if let Some(size) = measure(self.next_bucket) {
                 sample.add(size.bytes);
                 self.pass.add(size.bytes);
@@ -70,13 +73,14 @@ impl Gauge {
             self.ordinary = Total { entries: sample.entries - 1, bytes: sample.bytes - largest };
         }
         if self.next_bucket >= buckets {
+            self.is_growing = self.pass.average() > self.last_pass.average() * 17 / 16;
             self.last_pass = std::mem::take(&mut self.pass);
             self.next_bucket = 0;
         }
 
         // Each use may add any number of fields, so the pauses must grow no faster than such entries.
         let longest = std::mem::take(&mut self.uses) * 5 / 4;
-        self.uses_until_sample =
-            (fields / FIELDS_PER_USE).min(longest).max(sample.entries * USES_PER_ENTRY);
+        let shortest = sample.entries * if self.is_growing { 1 } else { USES_PER_ENTRY };
+        self.uses_until_sample = (fields / FIELDS_PER_USE).min(longest).max(shortest);
     }
 }

@@ -329,7 +329,7 @@ fn texts_count_with_their_length_before_the_first_write_back() {
 fn entries_that_grow_keep_to_the_limit() {
     const LIMIT: usize = 1 << 17;
     // All keys grow, or only a few. Those are found by a whole pass, which takes some uses for each key.
-    for (keys, step, numbers) in [(20_u32, 1, 20), (300, 1, 10), (300, 10, 2)] {
+    for (keys, step, numbers) in [(20_u32, 1, 20), (300, 1, 10), (300, 10, 2), (300, 10, 10)] {
         let claim = StateMemory::new(LIMIT as u64).claim();
         let mut cache = WriteBackCache::new(Box::new(MapBacking::default()), claim, GROUPS);
         let growing =

@@ -224,6 +224,14 @@ impl<'a, K: Key, S: StateValue + Clone, V: StateValue> Cursor<'a, K, S, V> {
         })
     }
 
+    /// Returns the value here, which must exist.
+    pub(crate) fn value_mut(&mut self) -> Result<&mut V> {
+        match self.pages.get_mut(self.page)? {
+            Page::Leaf(items) if self.offset < items.len() => Ok(&mut items[self.offset].1),
+            _ => Err(missing_page()),
+        }
+    }
+
     /// Inserts an item, which must be the one that was sought, or greater than all others at the end.
     pub fn insert(mut self, item: (S, V)) -> Result {
         if self.is_tree_empty() {

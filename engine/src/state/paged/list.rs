@@ -8,8 +8,8 @@ use std::cmp::Ordering;
 use std::collections::VecDeque;
 use std::ops::Range;
 
-/// A long head is cut once an insertion has shifted more of its items.
-const MAX_SHIFTED_ITEMS: usize = 512;
+/// A long head is cut once an insertion has shifted more of its items, or a search would compare more.
+pub const MAX_SCANNED_ITEMS: usize = 512;
 
 /// The rank of an item in a tail, and a number that orders equal ranks. Unlike its index, it never changes.
 pub type Place<R> = (R, i64);
@@ -38,6 +38,16 @@ pub trait TailIndex<R, T> {
     fn remove(&mut self, place: Place<R>, item: &T, before: usize) -> Result;
 }
 
+impl<R, T> TailIndex<R, T> for () {
+    fn add(&mut self, _: &Place<R>, _: &T, _: usize) -> Result {
+        Ok(())
+    }
+
+    fn remove(&mut self, _: Place<R>, _: &T, _: usize) -> Result {
+        Ok(())
+    }
+}
+
 /// The list of one key.
 pub struct PagedList<'a, K, T, O: ListOrder<T>, I> {
     head: &'a mut VecDeque<T>,
@@ -59,7 +69,7 @@ impl<'a, K: Key, T: StateValue, O: ListOrder<T>, I: TailIndex<O::Rank, T>>
         order: &'a O,
         index: I,
     ) -> Result<Self> {
-        let tail_len = if tail.may_follow(head.len()) { tail.count()? } else { 0 };
+        let tail_len = tail.count_after(head.len())?;
         let mut list = PagedList { head, tail, tail_len, order, index };
         if list.head.len() > list.tail.head_capacity() {
             list.cut_head()?;
@@ -83,11 +93,18 @@ impl<'a, K: Key, T: StateValue, O: ListOrder<T>, I: TailIndex<O::Rank, T>>
     }
 
     /// Returns the item with an index.
+    #[inline]
     pub fn get(&mut self, index: usize) -> Result<Option<&T>> {
-        if (self.head.len()..self.len()).contains(&index) {
-            return Ok(Some(&self.tail.item(index - self.head.len())?.1));
+        (index < self.len()).then(|| self.item(index)).transpose()
+    }
+
+    /// Returns the item with an index, which must exist.
+    #[inline]
+    pub fn item(&mut self, index: usize) -> Result<&T> {
+        match self.head.get(index) {
+            Some(item) => Ok(item),
+            None => Ok(&self.tail.item(index - self.head.len())?.1),
         }
-        Ok(self.head.get(index))
     }
 
     /// Returns the item with an index, which must exist. Its rank must stay the same.
@@ -113,6 +130,7 @@ impl<'a, K: Key, T: StateValue, O: ListOrder<T>, I: TailIndex<O::Rank, T>>
     }
 
     /// Returns the number of items at the start whose ranks meet a condition.
+    #[inline]
     pub fn partition_point(&mut self, is_before: impl Fn(&O::Rank) -> bool) -> Result<usize> {
         let index = self.head.partition_point(|item| is_before(&self.order.rank(item)));
         if index < self.head.len() || self.tail_len == 0 {
@@ -137,6 +155,7 @@ impl<'a, K: Key, T: StateValue, O: ListOrder<T>, I: TailIndex<O::Rank, T>>
     }
 
     /// Inserts an item, and returns its index. `tie` says how it compares with those of the same rank.
+    #[inline]
     pub fn insert(&mut self, item: T, tie: Ordering) -> Result<usize> {
         let is_before = |known: &T| self.order.compare(&item, known).then(tie).is_gt();
         let is_last = self.head.back().is_none_or(is_before);
@@ -149,15 +168,20 @@ impl<'a, K: Key, T: StateValue, O: ListOrder<T>, I: TailIndex<O::Rank, T>>
         if self.head.is_empty() {
             self.head.reserve_exact(1);
         }
-        self.head.insert(index, item);
+        if is_last {
+            self.head.push_back(item);
+        } else {
+            self.head.insert(index, item);
+        }
 
         let shifted = index.min(self.head.len() - index);
-        if self.head.len() > self.tail.head_capacity() || shifted > MAX_SHIFTED_ITEMS {
+        if self.head.len() > self.tail.head_capacity() || shifted > MAX_SCANNED_ITEMS {
             self.cut_head()?;
         }
         Ok(index)
     }
 
+    #[inline(never)]
     fn insert_into_tail(&mut self, item: T, tie: Ordering) -> Result<usize> {
         let rank = self.order.rank(&item);
         let cursor = self
@@ -174,6 +198,7 @@ impl<'a, K: Key, T: StateValue, O: ListOrder<T>, I: TailIndex<O::Rank, T>>
     }
 
     /// Makes the head as short as it may be.
+    #[cold]
     pub fn cut_head(&mut self) -> Result {
         let kept = self.tail.pages.limits.head;
         while self.head.len() > kept
@@ -199,10 +224,15 @@ impl<'a, K: Key, T: StateValue, O: ListOrder<T>, I: TailIndex<O::Rank, T>>
     }
 
     /// Removes the first item if it meets a condition.
+    #[inline]
     pub fn pop_front_if(&mut self, is_wanted: impl FnOnce(&T) -> bool) -> Result<Option<T>> {
+        if self.tail_len == 0 {
+            return Ok(self.head.pop_front_if(|item| is_wanted(item)));
+        }
         self.head.front().is_some_and(is_wanted).then(|| self.remove(0)).transpose()
     }
 
+    #[inline(never)]
     fn remove_from_tail(&mut self, index: usize) -> Result<T> {
         let (place, item) = self.tail.at(index)?.remove()?;
         self.index.remove(place, &item, self.tail_len)?;

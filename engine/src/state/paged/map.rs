@@ -59,7 +59,7 @@ where
     }
 
     fn count_tail(&mut self) -> Result<usize> {
-        if self.may_have_tail() { self.tail.count() } else { Ok(0) }
+        self.tail.count_after(self.head.len())
     }
 
     /// Returns `true` if the head is the whole map, also with one more key.

@@ -10,16 +10,25 @@ use crate::error::Result;
 use crate::hash::key_hash;
 use crate::state::BackedTable;
 
-/// The beginnings of the names of such tables. The name of the state with the heads follows.
-pub(crate) const PAGES_OF: &str = "$pages of ";
-const INDEX_OF: &str = "$index of ";
+/// The beginnings of the names of such tables. They end with " of " and the name of the state with the heads.
+const PAGES: &str = "$pages";
+const INDEX: &str = "$index";
+
+/// The limits of the engine's own operators and states.
+pub(crate) const LIMITS: Limits = if cfg!(test) { Limits::TINY } else { Limits::USUAL };
 
 /// One record may walk through all pages of its key, so the limit can't wait for the end of the turn.
 const USES_PER_MEMORY_CHECK: u32 = 256;
 
 /// Returns the name of the state to which a table of pages belongs; `None` for any other state.
 pub(crate) fn owner_of(state: &str) -> Option<&str> {
-    state.strip_prefix(PAGES_OF).or_else(|| state.strip_prefix(INDEX_OF))
+    let rest = state.strip_prefix(PAGES).or_else(|| state.strip_prefix(INDEX))?;
+    rest.split_once(" of ").map(|(_, owner)| owner)
+}
+
+/// Does the same, but not for an index.
+pub(crate) fn owner_of_tails(state: &str) -> Option<&str> {
+    owner_of(state).filter(|_| state.starts_with(PAGES))
 }
 
 /// The numbers of items in the parts of a collection.
@@ -51,14 +60,14 @@ pub struct Pages<K, S, V> {
     uses: u32,
 }
 
-impl<K: Key, S: StateValue + Clone, V: StateValue> Pages<K, S, V> {
+impl<K, S, V> Pages<K, S, V> {
     /// Creates the pages for the tails of a state.
     ///
     /// The name of each tree is the way to its head in the key's entry: the positions in structs, tuples and lists, up to the last
     /// one that isn't the first field. Tools and queries follow it to show the entry as a whole.
     pub fn of(state: &str, limits: Limits) -> Self {
         Pages {
-            name: format!("{PAGES_OF}{state}"),
+            name: format!("{PAGES} of {state}"),
             limits,
             table: BackedTable::default(),
             last: None,
@@ -67,11 +76,19 @@ impl<K: Key, S: StateValue + Clone, V: StateValue> Pages<K, S, V> {
         }
     }
 
-    /// Creates pages that an operator derives from those tails. Their trees may have any names.
-    pub fn index_of(state: &str, limits: Limits) -> Self {
-        Pages { name: format!("{INDEX_OF}{state}"), ..Pages::of(state, limits) }
+    /// Creates the pages for only the heads at one `way`, in an entry whose other collections have other types.
+    pub fn at(way: &[u32], state: &str, limits: Limits) -> Self {
+        let way: String = way.iter().map(|position| format!(" {position}")).collect();
+        Pages { name: format!("{PAGES}{way} of {state}"), ..Pages::of(state, limits) }
     }
 
+    /// Creates pages that an operator derives from those tails. Their trees may have any names.
+    pub fn index_of(state: &str, limits: Limits) -> Self {
+        Pages { name: format!("{INDEX} of {state}"), ..Pages::of(state, limits) }
+    }
+}
+
+impl<K: Key, S: StateValue + Clone, V: StateValue> Pages<K, S, V> {
     /// Returns a tree of a key, which is empty at first.
     #[inline]
     pub fn tree<'a>(&'a mut self, key: &'a K, name: &'a [u32]) -> Tree<'a, K, S, V> {
@@ -123,13 +140,22 @@ impl<K: Key, S: StateValue + Clone, V: StateValue> Pages<K, S, V> {
             state.skip(&[&self.name]);
             return Ok(());
         }
+        self.visit(Shape::of::<E>, state)
+    }
+
+    /// Does the same for entries of which only the shape is known.
+    pub(crate) fn visit(
+        &mut self,
+        shape: fn() -> &'static Shape,
+        state: &mut StateVisitor<'_>,
+    ) -> Result {
         if !state.answers_query() {
             return state.keyed(&self.name, &mut self.table);
         }
 
-        if let Some(owner) = self.name.strip_prefix(PAGES_OF).map(str::to_owned) {
+        if let Some(owner) = owner_of_tails(&self.name).map(str::to_owned) {
             state.extend_found(&owner, &mut |entry, max_bytes| {
-                self.make_whole(entry, Shape::of::<E>(), max_bytes)
+                self.make_whole(entry, shape(), max_bytes)
             });
         }
         Ok(())
@@ -172,6 +198,7 @@ pub struct Tree<'a, K, S, V> {
 
 impl<K: Key, S: StateValue + Clone, V: StateValue> Tree<'_, K, S, V> {
     /// Returns the number of items.
+    #[inline(never)]
     pub fn count(&mut self) -> Result<usize> {
         if self.pages.is_empty() {
             return Ok(0);
@@ -186,11 +213,23 @@ impl<K: Key, S: StateValue + Clone, V: StateValue> Tree<'_, K, S, V> {
         head >= self.pages.limits.head && !self.pages.is_empty()
     }
 
+    /// Returns the number of items after a head of this length.
+    #[inline]
+    pub(crate) fn count_after(&mut self, head: usize) -> Result<usize> {
+        if self.may_follow(head) { self.count() } else { Ok(0) }
+    }
+
+    /// Returns `true` if pages may leave memory.
+    #[inline]
+    pub(crate) fn spills(&self) -> bool {
+        self.pages.table.spills()
+    }
+
     /// Returns the most items that the head should have.
     #[inline]
-    pub(super) fn head_capacity(&self) -> usize {
+    pub(crate) fn head_capacity(&self) -> usize {
         let Limits { head, head_in_memory, .. } = self.pages.limits;
-        if self.pages.table.spills() { head } else { head_in_memory }
+        if self.spills() { head } else { head_in_memory }
     }
 
     fn root(&mut self) -> Result<Cursor<'_, K, S, V>> {
@@ -200,6 +239,7 @@ impl<K: Key, S: StateValue + Clone, V: StateValue> Tree<'_, K, S, V> {
     }
 
     /// Returns the position after all items that are before a sought one. If the tree lacks that, it may be the end of a leaf.
+    #[inline(never)]
     pub fn seek(&mut self, is_before: impl Fn(&S) -> bool) -> Result<Cursor<'_, K, S, V>> {
         self.root()?.descend(
             |branch, _| branch.bounds.partition_point(&is_before),
@@ -220,6 +260,7 @@ impl<K: Key, S: StateValue + Clone, V: StateValue> Tree<'_, K, S, V> {
     }
 
     /// Returns the item with this index, which must exist.
+    #[inline(never)]
     pub fn item(&mut self, index: usize) -> Result<&(S, V)> {
         self.at(index)?.into_items()?.first().ok_or_else(missing_page)
     }

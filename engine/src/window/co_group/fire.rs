@@ -149,7 +149,7 @@ where
         while keys.is_empty()
             && let Some(firing) = left.as_mut()
         {
-            if self.slices.next_piece(firing, JoinBuffer::extend, keys)? {
+            if self.slices.next_piece(firing, JoinBuffer::extend, &|_| false, keys)? {
                 *left = None;
             }
 

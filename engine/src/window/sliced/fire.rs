@@ -83,8 +83,9 @@ where
             // This must come first: `table_of` drops the slices that no window from here on needs.
             self.schedule.next_window = k.saturating_add(1);
             self.window = self.schedule.layout.window(k);
+            self.fire_carried(k)?;
             let (table, merged) = self.table_of(k)?;
-            if !self.emit(table, merged, out)? {
+            if !self.emit(table, merged, out)? || A::MAY_HAVE_SETS && !self.emit_unsent(out)? {
                 self.suspended = true;
                 return Ok(false);
             }
@@ -112,10 +113,17 @@ where
             if let Some(firing) = &mut self.firing {
                 let aggregator = &self.aggregator;
                 let merge = |into: &mut A::Acc, acc: &A::Acc| aggregator.merge(into, acc);
-                if self.slices.next_piece(firing, merge, &mut self.unsent)? {
+                let is_skipped = |key: &K| A::MAY_HAVE_SETS && self.carried.has_key(key);
+                if self.slices.next_piece(firing, merge, &is_skipped, &mut self.unsent)? {
                     self.firing = None;
                     // The window reads its slices piece by piece, so they are only dropped now.
                     self.slices.drop_before(self.schedule.first_needed())?;
+                }
+
+                if A::MAY_HAVE_SETS {
+                    self.unsent
+                        .iter()
+                        .for_each(|(key, acc)| self.carried.consider(aggregator, key, acc));
                 }
 
                 // `next_window` already follows the window that fires.
@@ -131,6 +139,7 @@ where
                 Some(k) if self.schedule.layout.completes(k) <= self.schedule.watermark => {
                     self.schedule.next_window = k.saturating_add(1);
                     self.window = self.schedule.layout.window(k);
+                    self.fire_carried(k)?;
                     let slices = self.schedule.layout.slices_of(k);
                     self.firing = self.slices.fire(slices, self.schedule.first_needed())?;
                 }
@@ -142,7 +151,17 @@ where
         Ok(true)
     }
 
-    /// Returns all keys of a window, and `true` if slices were merged. Drops slices that are no
+    /// Queues the results of the keys that need no merge. It needs all slices of the window.
+    fn fire_carried(&mut self, k: i64) -> Result {
+        if A::MAY_HAVE_SETS {
+            let results =
+                self.carried.fire(&self.aggregator, k, &self.schedule.layout, &mut self.slices)?;
+            self.unsent.extend(results);
+        }
+        Ok(())
+    }
+
+    /// Returns all other keys of a window, and `true` if slices were merged. Drops slices that are no
     /// longer needed.
     fn table_of(&mut self, k: i64) -> Result<(KeyTable<K, A::Acc>, bool)> {
         let slices = self.schedule.layout.slices_of(k);
@@ -158,6 +177,9 @@ where
             // Neighbouring slices often have the same keys, so only the difference needs space.
             total.reserve(table.len().saturating_sub(total.len()));
             for (key, acc) in table.iter() {
+                if A::MAY_HAVE_SETS && self.carried.has_key(key) {
+                    continue;
+                }
                 total.upsert(
                     key_hash(key),
                     key,
@@ -167,6 +189,9 @@ where
             }
         }
 
+        if A::MAY_HAVE_SETS {
+            total.iter().for_each(|(key, acc)| self.carried.consider(aggregator, key, acc));
+        }
         self.slices.drop_before(needed)?;
         self.retain_unfired(k, &mut total);
         Ok((total, true))

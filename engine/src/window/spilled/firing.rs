@@ -86,6 +86,7 @@ impl<K: Key, V: StateValue + Clone> SpilledSlices<K, V> {
         &mut self,
         firing: &mut Firing<K, V>,
         merge: impl Fn(&mut V, &V),
+        is_skipped: &dyn Fn(&K) -> bool,
         into: &mut Vec<(K, V)>,
     ) -> Result<bool> {
         let done = match firing {
@@ -95,7 +96,7 @@ impl<K: Key, V: StateValue + Clone> SpilledSlices<K, V> {
                     && let Some(group) = merged.groups.pop()
                 {
                     let mut total = KeyTable::default();
-                    self.merge_group(merged, group, &merge, &mut total)?;
+                    self.merge_group(merged, group, &merge, is_skipped, &mut total)?;
                     into.extend(total.drain());
                 }
                 merged.groups.is_empty()
@@ -118,6 +119,7 @@ impl<K: Key, V: StateValue + Clone> SpilledSlices<K, V> {
         merged: &mut Merged,
         group: u32,
         merge: &impl Fn(&mut V, &V),
+        is_skipped: &dyn Fn(&K) -> bool,
         total: &mut KeyTable<K, V>,
     ) -> Result {
         let first = self.find_slice(merged.slices.start).unwrap_or_else(|index| index);
@@ -138,7 +140,14 @@ impl<K: Key, V: StateValue + Clone> SpilledSlices<K, V> {
                     let hash = key_hash(&key);
                     total.upsert(hash, &key, |into| merge(into, &value), || value.clone());
                 };
-                while !read_evicted(&mut self.behind, slots, &mut from, &until, &mut add)? {}
+                while !read_evicted(
+                    &mut self.behind,
+                    slots,
+                    &mut from,
+                    &until,
+                    is_skipped,
+                    &mut add,
+                )? {}
             }
 
             while let Some((_, bucket)) =
@@ -148,6 +157,7 @@ impl<K: Key, V: StateValue + Clone> SpilledSlices<K, V> {
                 let slot = slots.table.get_bucket(bucket as usize);
                 if let Some((key, value)) =
                     slot.and_then(|slot| Some((&slot.key, slot.value.as_ref()?)))
+                    && !is_skipped(key)
                 {
                     let hash = key_hash(key);
                     total.upsert(hash, key, |into| merge(into, value), || value.clone());
@@ -169,7 +179,14 @@ impl<K: Key, V: StateValue> Sole<K, V> {
             }
 
             let mut add = |key, value| into.push((key, value));
-            if read_evicted(behind, &self.slice.slots, &mut self.from, &until, &mut add)? {
+            if read_evicted(
+                behind,
+                &self.slice.slots,
+                &mut self.from,
+                &until,
+                &|_| false,
+                &mut add,
+            )? {
                 self.groups.pop();
                 self.from.clear();
             }
@@ -198,6 +215,7 @@ fn read_evicted<K: Key, V: StateValue>(
     slots: &Slots<K, V>,
     from: &mut Vec<u8>,
     until: &[u8],
+    is_skipped: &dyn Fn(&K) -> bool,
     add: &mut impl FnMut(K, V),
 ) -> Result<bool> {
     let mut last = Vec::new();
@@ -210,7 +228,7 @@ fn read_evicted<K: Key, V: StateValue>(
         };
         let key: K = decode(key)?;
         // A slot holds the newer value of its key, and the caller reads it there.
-        if slots.find(key_hash(&key), &key).is_none() {
+        if slots.find(key_hash(&key), &key).is_none() && !is_skipped(&key) {
             add(key, decode(value)?);
         }
         Ok(())

@@ -33,7 +33,7 @@ fn fire(
     loop {
         let add = |into: &mut u64, other: &u64| *into += other;
         let mut piece = Vec::new();
-        let done = slices.next_piece(&mut firing, add, &mut piece).expect("fires");
+        let done = slices.next_piece(&mut firing, add, &|_| false, &mut piece).expect("fires");
         all.append(&mut piece);
         if done {
             break;

@@ -29,6 +29,12 @@ pub(super) fn check(
         ))
     })?;
 
+    if job.needs_earlier_plan(&restored.job) {
+        return Err(Error::user(
+            "the new program has chosen its plan before the job had a checkpoint; it has one now, so try again",
+        ));
+    }
+
     let problems = losses(job, &metadata, &restored.job, checkpointing.allow_non_restored_state);
     if problems.is_empty() {
         return Ok(restored);
