@@ -3,7 +3,7 @@
 # Builds with all features go to a cache outside the checkout, so that a fresh clone need not compile RocksDB again.
 # `make demo` and `cargo` by hand share ./target instead. A CARGO_TARGET_DIR of your own wins everywhere.
 CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)
-ALL_FEATURES := install install-sql sql-programs test-sql chaos-sql sql-suites bench-sql manual pictures check test test-slow doc-examples sim valgrind chaos chaos-jobs chaos-kafka chaos-cluster chaos-life chaos-lakes chaos-formats chaos-changes lake-upkeep demo-changes bench-changes demo-lake parquet-files bench-parquet backlog failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-real bench-flink bench-workers worker-memory growth growth-cluster handover-gap autoscale lint docs format clippy page test-long house-rules deny advisories package semver upgrade-test dist dist-check dist-test
+ALL_FEATURES := install install-sql sql-programs test-sql chaos-sql sql-suites bench-sql manual pictures check test test-slow doc-examples sim valgrind chaos chaos-jobs chaos-kafka chaos-cluster chaos-life chaos-lakes chaos-formats chaos-changes lake-upkeep demo-changes bench-changes demo-lake parquet-files bench-parquet backlog failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-real bench-flink bench-workers worker-memory growth growth-keys growth-cluster handover-gap autoscale lint docs format clippy page test-long house-rules deny advisories package semver upgrade-test dist dist-check dist-test
 $(ALL_FEATURES): export CARGO_TARGET_DIR := $(or $(CARGO_TARGET_DIR),$(CACHE)/tidegate/target)
 
 # RocksDB is linked as its project has compiled it, where that can be had; otherwise cargo compiles it.
@@ -136,7 +136,7 @@ SQL_PYTHON = "$$(.ci/tool python sql-tests duckdb 'confluent-kafka~=2.16.0' 'ope
 OUTSIDE = '$(or $($1),$(error name a copy of $2 outside this checkout: $1=path))'
 
 sql-programs: setup
-	cargo build $(ALL) --exclude engine-docs --bins --example long_haul --example own_functions --example nexmark --example bottlenecks
+	cargo build $(ALL) --exclude engine-docs --bins --example long_haul --example own_functions --example nexmark --example bottlenecks --example large_key
 	cargo test $(SQL_UNITS) --no-run
 
 test-sql: sql-programs ## Test SQL against DuckDB and Flink's recorded answers, with kills, edits, Kafka, PostgreSQL and a cluster; and the REST API with generated clients
@@ -262,8 +262,12 @@ worker-memory: setup ## Run ten workers behind a slow receiver for MINUTES=n, an
 GROWTH = program=$${TIDEGATE_GROWTH:-$$(.ci/example accounts full)} && cargo build $(NO_SQL) --bins --example accounts --example trickle \
   && TIDEGATE_GROWTH=$$program cargo test $(NO_SQL)
 
-growth: setup ## Count the bytes, requests, threads and memory of a job, at one size and at ten times its width, state and age
+growth: growth-keys ## Count the bytes, requests, threads and memory of a job, at one size and at ten times its width, state and age
 	@$(GROWTH) --test recovery --test kafka -- --include-ignored --nocapture --quiet --test-threads 1 growth::
+
+growth-keys: setup ## Measure one large key; FIGURES chooses among operators, size, sorting and flink
+	cargo build $(FAST) --exclude engine-docs --bin tidegate-sql --example large_key
+	TIDEGATE_PROGRAMS=$(CARGO_TARGET_DIR)/release python3 -B integration-tests/sql/growth.py $(or $(FIGURES),operators size sorting)
 
 growth-cluster: export TIDEGATE_GROWTH_MEGABYTES = $(MEGABYTES)
 growth-cluster: export TIDEGATE_GROWTH_CHECKPOINTS = $(CHECKPOINTS)

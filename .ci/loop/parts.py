@@ -115,6 +115,7 @@ LONG = [
     ),
     *integration(
         "lakes",
+        "foreign_values::random_tables",  # The fixed tables of other writers.
         "kills::a_cluster_rescales",  # Kills and rescales without a cluster.
         "kills::random_kills_of_local_parquet",  # The same in a bucket, and a death at each step.
         "mirrors::a_rollback_behind",  # A rollback before a restore.

@@ -36,6 +36,7 @@ MISTAKES = {
     "INSERT INTO o SELECT count(*) FROM e": "'o' only appends",
     "INSERT INTO o SELECT n FROM o": "would read what 'o' writes",
     "SELECT 1" + " " * 1_000_000: "longer than 1 MB",
+    "SELECT ARRAY[1]" + "[1]" * 5000: "50 levels",
     "SELECT " + "(" * 51 + "1" + ")" * 51: "50 levels",
     "SELECT " + "n + " * 1000 + "n FROM e": "200 operators",
     "SELECT " + "coalesce(" * 30 + "n" + ", 1)" * 30 + " FROM e": "operations",

@@ -7,7 +7,19 @@ from collections import Counter
 from pathlib import Path
 from typing import Any
 
-from engines import PROGRAMS, applied, counted, files, folder, run, run_through_kill, saved
+from engines import (
+    HERE,
+    PROGRAMS,
+    applied,
+    counted,
+    files,
+    folder,
+    newest_checkpoint,
+    run,
+    run_through_kill,
+    saved,
+    wait_until,
+)
 from test_edits import run_until, script
 
 LITTLE_MEMORY = ("--state-backend=rocksdb", "--state-memory=1")
@@ -57,12 +69,28 @@ class LargeKeys(unittest.TestCase):
         for query, output in outputs.items():
             self.assertEqual(applied(output), counted(expected[query]), query)
 
+    def test_a_sorted_state_in_rust_is_exact_through_a_kill_and_a_rescale(self) -> None:
+        state = folder()
+        command = [f"{PROGRAMS}/examples/large_key", "sorted-state", "10000", "--progress=off", f"--checkpoint-dir={state}", *LITTLE_MEMORY]
+        with subprocess.Popen([*command, "--parallelism=2", "--source-rate=500", "--checkpoint-interval=200"]) as job:
+            try:
+                wait_until(lambda: job.poll() is not None or newest_checkpoint(state) > 3)
+            finally:
+                job.kill()
+
+        printed = subprocess.check_output([*command, "--parallelism=3", "--restore=latest"], text=True)
+        self.assertEqual(printed.split()[-1], str(sum(range(10_000))))
+
     def test_order_by_merges_its_runs(self) -> None:
         lines = [f"{number * 7919 % 30011},{'x' * 500}" for number in range(30_000)]
         table = saved("\n".join(["n,text", *lines]), "rows.csv")
 
         printed = run(f"SELECT * FROM '{table}' ORDER BY n", "--format=csv", *LITTLE_MEMORY)
         self.assertTrue(printed.splitlines()[1:] == sorted(lines, key=lambda line: int(line.split(",")[0])))
+
+    def test_tools_read_a_key_with_two_kinds_of_pages(self) -> None:
+        history = exported(HERE / "golden/with-pages", "q4/join/entries")["a"]["value"]["content"]
+        self.assertEqual((len(history["waiting"]), len(history["versions"])), (40, 40))
 
     def test_tools_read_and_change_a_key_with_its_pages(self) -> None:
         rows = "".join(f"{key},{value},0,1000\n" for key in "ab" for value in range(500))

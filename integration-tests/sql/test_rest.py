@@ -123,6 +123,24 @@ class Rest(unittest.TestCase):
         (self.input / "2").write_text(f"north,9,{NOON}\n")
         wait_until(lambda: "+U[north, 9, 0]" in self.cluster.run("", "logs", job))
 
+    def test_an_upgrade_keeps_the_plan_of_a_join(self) -> None:
+        query = "INSERT INTO o SELECT a.shop, a.cents, b.cents FROM orders a JOIN orders b ON a.shop IS NOT DISTINCT FROM b.shop"
+        options = [f"--checkpoint-dir={folder()}", "--checkpoint-interval=3600000"]
+        job = self.submit("SET 'table.exec.join-plan' = 'as-written';" + query, *options)
+        self.cluster.await_running(job)
+
+        early = {"action": "upgrade", "job": job, "script": TABLES + query, "id": uuid.uuid4().hex}
+        self.assertEqual(self.cluster.call("sql", early)[0], 200)
+        handover = f"jobs/{job}/handovers/{early['id']}"
+        wait_until(lambda: "running" not in self.cluster.get(handover))
+        self.assertIn("try again", str(self.cluster.get(handover)))
+
+        self.cluster.await_running(job)
+        self.upgrade(job, {"action": "upgrade", "job": job, "script": TABLES + query, "id": uuid.uuid4().hex})
+
+        (self.input / "2").write_text(f"north,9,{NOON}\n")
+        wait_until(lambda: "+I[north, 5, 9]" in self.cluster.run("", "logs", job))
+
     def test_a_job_without_its_folder_gets_a_warning_and_flinks_client_cancels_it(self) -> None:
         missing = folder() / "missing"
         job = self.cluster.call("sql", self.request("submit", TOTALS, folder=str(missing)))[1]["job"]

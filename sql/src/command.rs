@@ -3,8 +3,10 @@
 use crate::answer::{Format, Notation, Printer};
 use crate::job::Builder;
 use crate::parse::MAX_SCRIPT_BYTES;
+use crate::plan::Plan;
 use crate::problem::Problem;
 use crate::script::{Extensions, Reader, Script};
+use crate::settings::JoinPlan;
 use crate::tables::advice;
 use clap::Parser;
 use std::ffi::OsString;
@@ -95,7 +97,7 @@ fn run(arguments: Arguments, words: Vec<OsString>) -> Result {
 
     script.settings.complete(&mut job)?;
     job.env.extend(script.variables.iter().cloned());
-    let env = StreamEnv::new(job);
+    let mut env = StreamEnv::new(job);
     let reader = if is_submitted {
         Reader::Nobody(
             "on a cluster, nobody would see the answer of a SELECT; write it to a table with INSERT INTO",
@@ -103,22 +105,18 @@ fn run(arguments: Arguments, words: Vec<OsString>) -> Result {
     } else {
         Reader::Terminal { has_checkpoints: env.settings().checkpoints.is_some() }
     };
-    let plan = script.plan(&reader, "")?;
+    let plan = script.plan(&reader, "", JoinPlan::ByKeys)?;
     plan.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
 
-    let first_target = plan.inserts.first().map(|(table, _)| table.name.clone());
-    let mut builder = Builder::new(&env, &script, String::new());
-    if let Some(answer) = builder.add(plan, Default::default())? {
-        // A LIMIT must not end the input of other statements.
-        let stop = first_target.is_none().then(|| builder.stop.clone());
-        let printer = Printer::new(&answer, Notation { format, escape_formulas }, stop);
-        builder
-            .answer(answer)
-            .global()
-            .operate("answer", printer)
-            .parallelism(1)
-            .sink("print", Print::new());
+    let notation = Notation { format, escape_formulas };
+    let may_have_other_state =
+        plan.has_found_keys && env.has_saved_state() && script.settings.join_plan.is_none();
+    if may_have_other_state && let Ok(earlier) = script.plan(&reader, "", JoinPlan::AsWritten) {
+        add_operators(&env, &script, earlier, notation)?;
+        env.keep_as_earlier_plan();
     }
+    let first_target = plan.inserts.first().map(|(table, _)| table.name.clone());
+    add_operators(&env, &script, plan, notation)?;
 
     let name = script
         .settings
@@ -131,6 +129,23 @@ fn run(arguments: Arguments, words: Vec<OsString>) -> Result {
         return Ok(tidegate::stdout::print(format_args!("the script is valid\n"))?);
     }
     warn_of_late_rows(env.execute(&name)?.late());
+    Ok(())
+}
+
+fn add_operators(env: &StreamEnv, script: &Script, plan: Plan, notation: Notation) -> Result {
+    let mut builder = Builder::new(env, script, String::new());
+    // A LIMIT must not end the input of other statements.
+    let stop = plan.inserts.is_empty().then(|| builder.stop.clone());
+
+    if let Some(answer) = builder.add(plan, Default::default())? {
+        let printer = Printer::new(&answer, notation, stop);
+        builder
+            .answer(answer)
+            .global()
+            .operate("answer", printer)
+            .parallelism(1)
+            .sink("print", Print::new());
+    }
     Ok(())
 }
 

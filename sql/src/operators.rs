@@ -7,6 +7,7 @@ pub mod calc;
 pub mod exact_floats;
 pub mod held;
 pub mod held_deletions;
+pub mod history;
 pub mod initial_content;
 pub mod join;
 pub mod latest;

@@ -72,6 +72,8 @@ pub struct Plan {
     /// The rows for a table with a primary key start with an extra copy of that.
     pub inserts: Vec<(Arc<Table>, Answer)>,
     pub select: Option<Answer>,
+    /// Its joins differ from those as written.
+    pub has_found_keys: bool,
     pub warnings: Vec<String>,
 }
 

@@ -13,7 +13,7 @@ use crate::options::is_listed;
 use crate::problem::Problem;
 use crate::row::RowChange;
 use crate::script::{Extensions, Reader, Script};
-use crate::settings::OF_JOB;
+use crate::settings::{JoinPlan, OF_JOB};
 use crate::steps::Wish;
 use crate::tables::{Connector, Rows, Table, advice};
 use records::{InBatches, KeyType, RecordType};
@@ -220,7 +220,8 @@ impl<'a> Sql<'a> {
             .into());
         }
 
-        let plan = script.plan(reader, &self.prefix)?;
+        // A program builds its job only once, before anybody knows which plan its state has.
+        let plan = script.plan(reader, &self.prefix, JoinPlan::AsWritten)?;
         plan.warnings.iter().for_each(|warning| tidegate::eprintln!("warning: {warning}"));
         let mut builder = Builder::new(self.env, &script, self.prefix);
         Ok(builder.add(plan, self.streams)?.map(|answer| builder.answer(answer)))

@@ -6,15 +6,15 @@ use crate::options::{Options, Setting};
 use crate::parse::{self, Command, Statement};
 use crate::plan::Plan;
 use crate::problem::{PlanResult, refuse};
-use crate::settings::Settings;
+use crate::settings::{JoinPlan, Settings};
 use crate::shown::script::{has_literal_secret, without_secrets};
 use crate::steps::{Planner, Query, Wish};
 use crate::tables::{CONNECTORS, Listed, Table};
 use arrow::datatypes::Fields;
 use tidegate_engine::error::catch;
 
-/// Parser and planner recurse, with large frames. Only the part that is used takes memory.
-const STACK_BYTES: usize = 256 << 20;
+/// Parser and planner recurse, with large frames. Within their limits they use up to 40 MB, and only that part takes memory.
+const STACK_BYTES: usize = 64 << 20;
 
 /// The receiver of the script's `SELECT`.
 pub enum Reader<'a> {
@@ -146,11 +146,12 @@ impl Script {
         Ok(())
     }
 
-    /// Plans all queries, for a job in which their uids start with `prefix`.
-    pub fn plan(&self, reader: &Reader<'_>, prefix: &str) -> PlanResult<Plan> {
+    /// Plans all queries, for a job in which their uids start with `prefix`. The script's own setting overrides `joins`.
+    pub fn plan(&self, reader: &Reader<'_>, prefix: &str, joins: JoinPlan) -> PlanResult<Plan> {
+        let joins = self.settings.join_plan.unwrap_or(joins);
         on_large_stack(|| {
             let mut plan = Plan { warnings: self.warnings.clone(), ..Plan::default() };
-            let mut planner = Planner::new(&self.catalog, &self.settings, prefix);
+            let mut planner = Planner::new(&self.catalog, &self.settings, prefix, joins);
 
             for (statement, target, query) in &self.queries {
                 let planned = match target {
@@ -164,6 +165,7 @@ impl Script {
                     .map_err(|problem| statement.locate(problem))?;
             }
 
+            plan.has_found_keys = planner.has_found_keys;
             planner.finish(&mut plan)?;
             Ok(plan)
         })

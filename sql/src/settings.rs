@@ -7,10 +7,14 @@ use tidegate::prelude::*;
 /// Tells whether the time to live also applies to changing rows that are summed or ranked.
 pub const COUNTED_ROWS: &str = "table.exec.state.ttl.counted-rows";
 
+/// Chooses the [`JoinPlan`].
+pub const JOIN_PLAN: &str = "table.exec.join-plan";
+
 const KNOWN: &[&str] = &[
     "execution.runtime-mode",
     "table.exec.state.ttl",
     COUNTED_ROWS,
+    JOIN_PLAN,
     "table.exec.source.idle-timeout",
     "table.exec.on-error",
     "table.exec.dead-letters.path",
@@ -32,11 +36,20 @@ const IGNORED: &[&str] = &[
     "pipeline.object-reuse",
 ];
 
+/// The way in which joins get their order and their keys. Saved state fits only the one that wrote it.
+#[derive(Clone, Copy, PartialEq)]
+pub enum JoinPlan {
+    ByKeys,
+    /// Tables keep their order, and only `=` makes a key.
+    AsWritten,
+}
+
 /// The settings that decide how queries run.
 pub struct Settings {
     pub is_batch: bool,
     pub time_to_live: Option<i64>,
     pub keeps_counted_rows: bool,
+    pub join_plan: Option<JoinPlan>,
     pub idle_timeout: Option<Duration>,
     pub dead_letters: Option<DeadLetters>,
     pub options: Options,
@@ -69,6 +82,10 @@ impl Settings {
             is_batch: is("execution.runtime-mode", "streaming", "batch")?,
             time_to_live: positive("table.exec.state.ttl")?.map(|time| time.as_millis() as i64),
             keeps_counted_rows: !is(COUNTED_ROWS, "keep", "forget")?,
+            join_plan: options.read(JOIN_PLAN, |setting| {
+                setting
+                    .choice(&[("by-keys", JoinPlan::ByKeys), ("as-written", JoinPlan::AsWritten)])
+            })?,
             idle_timeout: positive("table.exec.source.idle-timeout")?,
             dead_letters: is("table.exec.on-error", "fail", "dead-letters")?
                 .then(|| DeadLetters::file(path)),

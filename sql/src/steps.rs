@@ -10,6 +10,7 @@ mod edits;
 mod flow;
 mod forgetting;
 mod join;
+mod join_keys;
 mod names;
 mod origins;
 mod output;
@@ -26,7 +27,7 @@ use crate::catalog::{Catalog, CatalogTable};
 use crate::operators::stateful::Timing;
 use crate::problem::{PlanResult, refuse};
 use crate::row::Row;
-use crate::settings::Settings;
+use crate::settings::{JoinPlan, Settings};
 use crate::tables::Table;
 use columns::{ColumnInfo, Id, conjuncts, resolve};
 use datafusion_expr::{Distinct, Expr, LogicalPlan};
@@ -146,11 +147,19 @@ pub struct Planner<'a> {
     uids: HashMap<String, usize>,
     /// The input ends, and nobody wants the answers before that. So steps emit only then, and no row changes.
     is_final: bool,
+    join_plan: JoinPlan,
+    /// The plan differs from the one as written.
+    pub has_found_keys: bool,
     warnings: Vec<String>,
 }
 
 impl<'a> Planner<'a> {
-    pub fn new(catalog: &'a Catalog, settings: &'a Settings, prefix: &'a str) -> Self {
+    pub fn new(
+        catalog: &'a Catalog,
+        settings: &'a Settings,
+        prefix: &'a str,
+        join_plan: JoinPlan,
+    ) -> Self {
         Planner {
             catalog,
             settings,
@@ -161,6 +170,8 @@ impl<'a> Planner<'a> {
             scope: Vec::new(),
             uids: HashMap::new(),
             is_final: false,
+            join_plan,
+            has_found_keys: false,
             warnings: Vec::new(),
         }
     }
@@ -178,7 +189,12 @@ impl<'a> Planner<'a> {
             LogicalPlan::Filter(node) => {
                 return self.lower(&node.input, [conjuncts(&node.predicate), conditions].concat());
             }
-            LogicalPlan::Join(node) => return self.join(node, conditions),
+            LogicalPlan::Join(node) => {
+                return match self.reordered(node, &conditions)? {
+                    Some(relation) => Ok(relation),
+                    None => self.join(node, conditions),
+                };
+            }
             LogicalPlan::SubqueryAlias(node) => {
                 let columns: Vec<_> =
                     node.input.schema().columns().into_iter().map(Expr::from).collect();

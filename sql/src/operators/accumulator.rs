@@ -41,6 +41,11 @@ pub enum Accumulator {
 }
 
 impl Accumulator {
+    /// Returns the content of [`Accumulator::Distinct`].
+    pub fn distinct(&self) -> Option<&(BTreeMap<Value, i64>, Accumulator)> {
+        if let Accumulator::Distinct(distinct) = self { Some(distinct) } else { None }
+    }
+
     /// Returns its values with their counts, if it keeps them.
     pub fn counts(&mut self) -> Option<&mut BTreeMap<Value, i64>> {
         match self {

@@ -3,11 +3,14 @@
 use super::accumulator::{Accumulator, Call};
 use super::slots::Slots;
 use super::stateful::{CONTENT, Context, ENTRIES, LIMITS, Logic, Timed};
+use crate::functions::aggregates::Aggregate;
 use crate::row::{Row, RowChange, Value};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use tidegate::Result;
 use tidegate::operator::{StateParameters, StateVisitor};
 use tidegate::window::Aggregator;
+use tidegate_engine::aggregator::ValueSets;
 use tidegate_engine::state::paged::Pages;
 
 /// The aggregates of one step, each with the slot of its accumulator.
@@ -23,6 +26,15 @@ impl Aggregates {
         self.calls.iter().zip(self.slots.of_columns().iter().copied())
     }
 
+    /// Iterates over the aggregates of distinct values that can take one back exactly.
+    fn each_set(&self) -> impl Iterator<Item = (&Call, usize)> {
+        self.each().filter(|(call, _)| {
+            let is_sum = matches!(call.function, Aggregate::Sum | Aggregate::Average);
+            call.is_distinct
+                && (call.function == Aggregate::Count || is_sum && call.argument_type.is_integer())
+        })
+    }
+
     fn results(&self, accumulators: &[Accumulator]) -> impl Iterator<Item = Value> {
         self.each().map(|(call, slot)| {
             accumulators.get(slot).map_or(Value::Unknown, |accumulator| call.result(accumulator))
@@ -33,6 +45,8 @@ impl Aggregates {
 impl Aggregator<RowChange> for Aggregates {
     type Acc = Box<[Accumulator]>;
     type Out = Vec<Value>;
+
+    const MAY_HAVE_SETS: bool = true;
 
     fn create(&self) -> Self::Acc {
         let mut accumulators = vec![Accumulator::Absent; self.slots.count()];
@@ -69,6 +83,45 @@ impl Aggregator<RowChange> for Aggregates {
 
     fn shared_state(&mut self, state: &mut StateVisitor<'_>) -> Result {
         self.slots.state("aggregates", state)
+    }
+
+    fn value_sets(&self) -> Option<&dyn ValueSets<Self::Acc>> {
+        // Other collections would be copied for each slice, beside the memory limit.
+        let collections = self
+            .calls
+            .iter()
+            .filter(|call| call.is_distinct || call.function == Aggregate::List)
+            .count();
+        (collections > 0 && collections == self.each_set().count()).then_some(self)
+    }
+}
+
+impl ValueSets<Box<[Accumulator]>> for Aggregates {
+    fn count_values(&self, accumulators: &Box<[Accumulator]>) -> usize {
+        let sets = self.each_set().filter_map(|(_, slot)| accumulators.get(slot)?.distinct());
+        sets.map(|(counts, _)| counts.len()).sum()
+    }
+
+    fn has_all_sets(&self, accumulators: &Box<[Accumulator]>) -> bool {
+        self.each_set()
+            .all(|(_, slot)| accumulators.get(slot).and_then(Accumulator::distinct).is_some())
+    }
+
+    fn add_values(&self, into: &mut Box<[Accumulator]>, other: &Box<[Accumulator]>, sign: i64) {
+        for (call, slot) in self.each_set() {
+            let Some((counts, _)) = other.get(slot).and_then(Accumulator::distinct) else {
+                continue;
+            };
+            counts.iter().for_each(|(value, count)| call.add(&mut into[slot], value, sign * count));
+        }
+    }
+
+    fn without_values(&self, accumulators: &Box<[Accumulator]>) -> Box<[Accumulator]> {
+        let copy = |accumulator: &Accumulator| match accumulator.distinct() {
+            Some((_, result)) => Accumulator::Distinct(Box::new((BTreeMap::new(), result.clone()))),
+            None => accumulator.clone(),
+        };
+        accumulators.iter().map(copy).collect()
     }
 }
 

@@ -2,13 +2,12 @@
 //!
 //! The engine's as-of join does the same for Rust types. This one keeps its rows through an edit of their columns.
 
+use super::history::{History, Tails};
 use super::initial_content::BEGUN;
 use super::pairing::{Pairing, Side};
 use super::slots::Slots;
-use super::stateful::{Context, Logic, Timed};
+use super::stateful::{Context, Logic, ROWS_AT_ONCE, Timed};
 use crate::row::{Row, RowChange, Value};
-use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use tidegate::operator::{Either, StateVisitor};
 use tidegate::prelude::*;
 
@@ -17,55 +16,17 @@ use tidegate::prelude::*;
 pub struct AsOf {
     pub pairing: Pairing,
     pub slots: [Slots; 2],
-}
-
-/// The state of one key.
-#[derive(Default, Serialize, Deserialize)]
-pub struct History {
-    /// Left rows by their event time, until the watermark says that their version has come.
-    pub waiting: BTreeMap<Timestamp, Vec<Row>>,
-    /// In the order of their times. A deletion has no row.
-    pub versions: Vec<(Timestamp, Option<Row>)>,
-}
-
-impl History {
-    fn begun_at(&self, time: Timestamp) -> usize {
-        self.versions.partition_point(|(since, _)| *since <= time)
-    }
-
-    /// Adds a version. A deletion has the time of its message, which says little about the times in rows. So it ends exactly
-    /// those versions that have arrived before it.
-    fn add_version(&mut self, time: Timestamp, row: Option<Row>) {
-        if row.is_none() {
-            let end = self.versions.last().map_or(time, |(since, _)| time.max(*since));
-            return self.versions.push((end, None));
-        }
-
-        let place = self.begun_at(time);
-        let deleted = self.versions[place..].iter().rposition(|(_, row)| row.is_none());
-        let replaced = place..deleted.map_or(place, |last| place + last + 1);
-        self.versions.splice(replaced, [(time, row)]);
-    }
-
-    /// Returns the time at which a row leaves, or the oldest version ends.
-    fn due(&self) -> Option<Timestamp> {
-        let end = match &self.versions[..] {
-            [(end, None), ..] | [_, (end, _), ..] => Some(end),
-            _ => None,
-        };
-        self.waiting.keys().next().into_iter().chain(end).min().copied()
-    }
+    /// It joins in event time, so a key can have many versions.
+    pub has_versions: bool,
 }
 
 impl AsOf {
     fn emit(
         &self,
         left: &[Value],
-        history: Option<&History>,
-        time: Timestamp,
+        version: Option<&(Timestamp, Option<Row>)>,
         context: &mut Context,
     ) -> Result {
-        let version = history.and_then(|history| history.versions[..history.begun_at(time)].last());
         let partner =
             version.and_then(|(_, row)| row.as_ref()).map(|row| self.slots[Side::Right].load(row));
 
@@ -75,57 +36,54 @@ impl AsOf {
         Ok(())
     }
 
-    /// Emits the left rows that have waited, up to a time.
+    /// Emits some left rows that have waited, up to a time. Returns `true` if those were all.
     fn emit_waiting(
         &self,
+        key: &Value,
         history: &mut History,
+        tails: &mut Tails,
         until: Timestamp,
         context: &mut Context,
-    ) -> Result {
-        while let Some(first) = history.waiting.first_entry().filter(|first| *first.key() <= until)
-        {
-            let (time, rows) = first.remove_entry();
+    ) -> Result<bool> {
+        let mut emitted = 0;
+        while let Some(time) = history.earliest().filter(|time| *time <= until) {
+            if emitted >= ROWS_AT_ONCE {
+                return Ok(false);
+            }
+            let rows = history.take_waiting(key, tails, time)?;
+            emitted += rows.len();
+
+            let mut tail = tails.of_versions(key);
+            let version = tail.last_until(&history.versions, time)?;
             context.stamp = time;
             for row in rows {
                 let left: Row = self.slots[Side::Left].load(&row).collect();
-                self.emit(&left, Some(history), time, context)?;
+                self.emit(&left, version, context)?;
             }
         }
-        Ok(())
+        Ok(true)
     }
 
-    fn add_left(&self, entry: &mut Timed<History>, row: &[Value], context: &mut Context) -> Result {
+    fn add_left(
+        &self,
+        key: &Value,
+        history: &mut History,
+        tails: &mut Tails,
+        row: &[Value],
+        context: &mut Context,
+    ) -> Result {
         let is_ready = if context.emits_at_once() {
             !context.awaits_table
         } else {
             context.time <= context.reached
         };
-        if is_ready {
-            let left = self.pairing.values(Side::Left, row);
-            return self.emit(left, entry.content.as_ref(), context.time, context);
+        if !is_ready {
+            return history.add_waiting(key, tails, context.stamp, self.store(Side::Left, row));
         }
 
-        let history = entry.content.get_or_insert_default();
-        history.waiting.entry(context.stamp).or_default().push(self.store(Side::Left, row));
-        entry.due = if context.awaits_table { Some(BEGUN) } else { history.due() };
-        Ok(())
-    }
-
-    fn add_right(&self, entry: &mut Timed<History>, change: RowChange, context: &Context) {
-        let row = change.after.map(|row| self.store(Side::Right, &row));
-        let history = entry.content.get_or_insert_default();
-        if !context.emits_at_once() {
-            history.add_version(context.time, row);
-            entry.due = history.due();
-            return;
-        }
-
-        // By the clock, only the newest version counts.
-        history.versions = row.into_iter().map(|row| (Timestamp::MIN, Some(row))).collect();
-        if history.waiting.is_empty() {
-            entry.due = context.due(context.time);
-            entry.content.take_if(|history| history.versions.is_empty());
-        }
+        let mut tail = tails.of_versions(key);
+        let version = tail.last_until(&history.versions, context.time)?;
+        self.emit(self.pairing.values(Side::Left, row), version, context)
     }
 
     fn store(&self, side: Side, row: &[Value]) -> Row {
@@ -136,57 +94,71 @@ impl AsOf {
 impl Logic for AsOf {
     type Input = Either<RowChange, RowChange>;
     type Content = History;
-    type Overflow = ();
+    type Overflow = Tails;
 
     fn add(
         &self,
-        _: &Value,
+        key: &Value,
         entry: &mut Timed<History>,
-        (): &mut (),
+        tails: &mut Tails,
         input: Self::Input,
         context: &mut Context,
     ) -> Result {
+        let history = entry.content.get_or_insert_default();
         match input {
-            Either::First(left) => self.add_left(entry, left.row(), context)?,
+            Either::First(left) => self.add_left(key, history, tails, left.row(), context)?,
             Either::Second(right) if self.pairing.has_key(right.row()) => {
-                self.add_right(entry, right, context)
+                let row = right.after.map(|row| self.store(Side::Right, &row));
+                if self.has_versions {
+                    history.add_version(key, tails, context.time, row)?;
+                } else {
+                    // By the clock, only the newest version counts.
+                    history.versions =
+                        row.into_iter().map(|row| (Timestamp::MIN, Some(row))).collect();
+                    entry.due = context.due(context.time);
+                }
             }
             Either::Second(_) => {}
         }
+
+        if self.has_versions {
+            entry.due = history.due();
+        } else if !history.waiting.is_empty() {
+            entry.due = Some(BEGUN);
+        }
+        entry.content.take_if(|history| history.is_empty());
         Ok(())
     }
 
     fn fire(
         &self,
-        _: &Value,
+        key: &Value,
         entry: &mut Timed<History>,
-        (): &mut (),
+        tails: &mut Tails,
         context: &mut Context,
     ) -> Result {
-        let mut history = entry.content.take().unwrap_or_default();
-        if context.emits_at_once() {
-            // The table has been read, or else the version has expired.
-            let has_expired = history.waiting.is_empty();
-            self.emit_waiting(&mut history, Timestamp::MAX, context)?;
-            if !has_expired && !history.versions.is_empty() {
-                *entry = Timed { due: context.due(context.time), content: Some(history) };
+        let history = entry.content.get_or_insert_default();
+        if self.has_versions {
+            // Rows that wait for room still need their versions.
+            if self.emit_waiting(key, history, tails, context.reached, context)? {
+                while history.end_of_oldest().is_some_and(|end| end <= context.reached) {
+                    history.remove_oldest(key, tails)?;
+                }
             }
-            return Ok(());
+            entry.due = history.due();
+        } else if history.waiting.is_empty() {
+            // Its time to live is over.
+            history.versions.clear();
+        } else if self.emit_waiting(key, history, tails, Timestamp::MAX, context)? {
+            entry.due = context.due(context.time);
         }
-        self.emit_waiting(&mut history, context.reached, context)?;
 
-        // Of the versions before the watermark, only the last one can still be asked for.
-        let begun = history.begun_at(context.reached);
-        let obsolete = match history.versions[..begun] {
-            [.., (_, Some(_))] => begun - 1,
-            _ => begun,
-        };
-        history.versions.drain(..obsolete);
-
-        if !history.versions.is_empty() || !history.waiting.is_empty() {
-            *entry = Timed { due: history.due(), content: Some(history) };
-        }
+        entry.content.take_if(|history| history.is_empty());
         Ok(())
+    }
+
+    fn overflow_state(&self, tails: &mut Tails, state: &mut StateVisitor<'_>) -> Result {
+        tails.state(self.has_versions, state)
     }
 
     fn state(&mut self, state: &mut StateVisitor<'_>) -> Result {

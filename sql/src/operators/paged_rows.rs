@@ -8,10 +8,9 @@ use crate::row::Value;
 use std::collections::VecDeque;
 use tidegate::operator::StateVisitor;
 use tidegate::prelude::*;
-use tidegate_engine::state::paged::{ListOrder, PagedList, Pages, Place, TailIndex, Tree};
-
-/// Up to this number of rows, comparing all is cheaper than keeping an index.
-pub const MAX_SCANNED_ROWS: usize = 512;
+use tidegate_engine::state::paged::{
+    ListOrder, MAX_SCANNED_ITEMS, PagedList, Pages, Place, TailIndex, Tree,
+};
 
 /// A fingerprint, and the place of its row.
 type Pointer = (u64, Place<Value>);
@@ -124,7 +123,7 @@ where
     T: StateValue + AsRef<[Value]>,
     O: ListOrder<T, Rank = Value>,
 {
-    if rows.head().len() > MAX_SCANNED_ROWS {
+    if rows.head().len() > MAX_SCANNED_ITEMS {
         rows.cut_head()?;
     }
 

@@ -51,6 +51,8 @@ impl<T> IndexMut<Side> for [T; 2] {
 #[derive(Clone)]
 pub struct Pairing {
     pub keys: usize,
+    /// The number of last keys in which `NULL` equals `NULL`.
+    pub nullable_keys: usize,
     pub widths: [usize; 2],
     pub is_outer: [bool; 2],
     /// The condition of an outer join, which must know whether a row has found a partner.
@@ -63,9 +65,9 @@ impl Pairing {
         &row[self.keys..][..self.widths[side]]
     }
 
-    /// Returns `true` if a row can have partners: `NULL` equals nothing.
+    /// Returns `true` if a row can have partners: in the other keys, `NULL` equals nothing.
     pub fn has_key(&self, row: &[Value]) -> bool {
-        !row[..self.keys].iter().any(Value::is_missing)
+        !row[..self.keys - self.nullable_keys].iter().any(Value::is_missing)
     }
 
     pub fn pair(

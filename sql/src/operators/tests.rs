@@ -7,6 +7,7 @@ mod join;
 mod latest;
 mod outliving;
 mod top;
+mod windows;
 
 use super::slots::Slots;
 use super::stateful::{Logic, Stateful, Timing};

@@ -1,6 +1,6 @@
 //! The first rows of each key by an order.
 
-use super::paged_rows::{Input, MAX_SCANNED_ROWS, PagedRows, RowPages, find};
+use super::paged_rows::{Input, PagedRows, RowPages, find};
 use super::runs::{self, Merge, Runs};
 use super::slots::Slots;
 use super::sorting::{Order, Sorting};
@@ -10,7 +10,7 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, VecDeque};
 use tidegate::Result;
 use tidegate::operator::StateVisitor;
-use tidegate_engine::state::paged::ListOrder;
+use tidegate_engine::state::paged::{ListOrder, MAX_SCANNED_ITEMS};
 
 /// The way to the rows in an entry.
 const WAY: &[u32] = &[CONTENT];
@@ -93,7 +93,7 @@ impl Top {
             let (sorting, stored) = (self.sorting(), self.slots.store(values));
             let start = head.partition_point(|known| sorting.compare(known, &stored).is_lt());
             let end = head.partition_point(|known| sorting.compare(known, &stored).is_le());
-            if end - start <= MAX_SCANNED_ROWS {
+            if end - start <= MAX_SCANNED_ITEMS {
                 return Ok(self
                     .slots
                     .find((start..end).rev().map(|place| (place, &*head[place])), values));

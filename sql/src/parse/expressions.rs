@@ -1,7 +1,7 @@
 //! Turns the special forms of expressions into plain calls, and refuses those that are not supported.
 
-use super::nodes::{argument, arguments_of, call, name_of, number, text, values_of};
-use super::{position, type_named, windows};
+use super::nodes::{argument, arguments_of, call, depth_of, name_of, number, text, values_of};
+use super::{MAX_DEPTH, MAX_PARTS, position, too_deep, type_named, windows};
 use crate::functions::aggregates::Aggregate;
 use crate::functions::markers::ROW_NUMBER;
 use crate::problem::{PlanResult, Problem, refuse};
@@ -162,6 +162,12 @@ fn as_call(node: &Expr) -> PlanResult<Option<Expr>> {
         },
         Expr::Array(array) => call("array", array.elem.clone()),
         Expr::CompoundFieldAccess { root, access_chain } => {
+            // The parser reads a chain in a loop, so its limit on depth doesn't apply.
+            if depth_of(root).max(depth_of(access_chain)) + access_chain.len()
+                > MAX_PARTS + 2 * MAX_DEPTH
+            {
+                return Err(too_deep());
+            }
             access_chain.iter().try_fold((**root).clone(), access)?
         }
         _ => return Ok(None),

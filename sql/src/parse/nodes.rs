@@ -2,8 +2,9 @@
 
 use datafusion_sql::sqlparser::ast::{
     Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident,
-    TableAlias, Value,
+    TableAlias, Value, Visit, Visitor,
 };
+use std::ops::ControlFlow;
 
 pub fn call(name: &str, arguments: Vec<Expr>) -> Expr {
     let args = arguments.into_iter().map(argument).collect();
@@ -59,4 +60,32 @@ pub fn values_of(arguments: &[FunctionArg]) -> Vec<Expr> {
         _ => None,
     });
     values.cloned().collect()
+}
+
+/// Returns the most expressions inside of each other.
+pub fn depth_of(node: &impl Visit) -> usize {
+    let mut depth = Depth::default();
+    _ = node.visit(&mut depth);
+    depth.greatest
+}
+
+#[derive(Default)]
+struct Depth {
+    present: usize,
+    greatest: usize,
+}
+
+impl Visitor for Depth {
+    type Break = ();
+
+    fn pre_visit_expr(&mut self, _: &Expr) -> ControlFlow<()> {
+        self.present += 1;
+        self.greatest = self.greatest.max(self.present);
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_expr(&mut self, _: &Expr) -> ControlFlow<()> {
+        self.present -= 1;
+        ControlFlow::Continue(())
+    }
 }

@@ -2,7 +2,7 @@
 
 use crate::operators::accumulator::{Accumulator, Call};
 use crate::operators::aggregate::{Aggregates, Group};
-use crate::operators::as_of::History;
+use crate::operators::history::History;
 use crate::operators::join::Sides;
 use crate::operators::slots::Slots;
 use crate::operators::stateful::Timed;

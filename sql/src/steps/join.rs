@@ -26,6 +26,8 @@ pub struct JoinStep {
     pub sides: [JoinInput; 2],
     /// Conditions over the columns of both sides. Keys are taken out of them.
     pub conditions: Vec<Expr>,
+    /// The number of last keys in which `NULL` equals `NULL`.
+    pub nullable_keys: usize,
     pub method: Method,
     pub timing: Timing,
 }
@@ -134,6 +136,7 @@ impl Planner<'_> {
         let mut step = JoinStep {
             sides,
             conditions: bind(&within)?,
+            nullable_keys: 0,
             method: Method::Symmetric(None),
             timing: self.without_window(),
         };
@@ -211,17 +214,22 @@ impl Planner<'_> {
         pairs.sort_by_cached_key(|pair| self.names_of(pair));
 
         let as_written = pairs.iter().map(|pair| pair[1].clone()).collect();
-        for mut pair in pairs {
-            self.unify(pair.iter_mut().collect())?;
-            step.sides.iter_mut().zip(pair).for_each(|(side, key)| side.keys.push(key));
-        }
+        pairs.into_iter().try_for_each(|pair| self.add_key(step, pair))?;
         Ok(as_written)
+    }
+
+    pub(super) fn add_key(&self, step: &mut JoinStep, mut pair: Vec<Expr>) -> PlanResult {
+        self.unify(pair.iter_mut().collect())?;
+        step.sides.iter_mut().zip(pair).for_each(|(side, key)| side.keys.push(key));
+        Ok(())
     }
 
     fn join_streams(&mut self, step: &mut JoinStep) -> PlanResult {
         let interval = self.find_interval(step);
         self.find_keys(step, |_| true)?;
         let window = self.common_window(step);
+        self.add_implied_keys(step)?;
+        self.warn_if_keyless(step);
 
         for id in step.sides.iter().flat_map(|side| &side.columns) {
             let role = &mut self.columns[*id].role;
@@ -313,17 +321,12 @@ impl Planner<'_> {
         let columns = step.sides.each_ref().map(|side| among(&side.columns, &needed));
         let layout = columns.concat();
 
-        let is_outer = step.sides.each_ref().map(|side| side.is_outer);
-        let own_conditions = if is_outer.contains(&true) { &step.conditions[..] } else { &[] };
+        let is_outer = step.sides.iter().any(|side| side.is_outer);
+        let own_conditions = if is_outer { &step.conditions[..] } else { &[] };
         if demand.reader.is_some() {
             own_conditions.iter().try_for_each(check_repeatable)?;
         }
-        let pairing = Pairing {
-            keys: step.sides[Side::Left].keys.len(),
-            widths: columns.each_ref().map(Vec::len),
-            is_outer,
-            condition: Arc::new(self.program(&layout, own_conditions, &references(&layout))?),
-        };
+        let pairing = self.pairing(&step, &columns, own_conditions)?;
         if step.method == Method::Lookup {
             return Ok((self.compile_lookup(step.sides, &columns, pairing)?, layout));
         }
@@ -367,13 +370,30 @@ impl Planner<'_> {
                 Node::Join(flows, Stateful::new(join, step.timing, parameters))
             }
             _ => {
-                let mut as_of = Stateful::new(AsOf { pairing, slots }, step.timing, parameters);
-                as_of.context.awaits_table =
-                    as_of.context.emits_at_once() && self.await_table(&mut flows);
+                let has_versions = matches!(step.timing, Timing::InEventTime { .. });
+                let mut as_of =
+                    Stateful::new(AsOf { pairing, slots, has_versions }, step.timing, parameters);
+                as_of.context.awaits_table = !has_versions && self.await_table(&mut flows);
                 Node::AsOf(flows, as_of)
             }
         };
         Ok((node, layout))
+    }
+
+    fn pairing(
+        &self,
+        step: &JoinStep,
+        columns: &[Vec<Id>; 2],
+        conditions: &[Expr],
+    ) -> PlanResult<Pairing> {
+        let layout = columns.concat();
+        Ok(Pairing {
+            keys: step.sides[Side::Left].keys.len(),
+            nullable_keys: step.nullable_keys,
+            widths: columns.each_ref().map(Vec::len),
+            is_outer: step.sides.each_ref().map(|side| side.is_outer),
+            condition: Arc::new(self.program(&layout, conditions, &references(&layout))?),
+        })
     }
 
     fn compile_input(
@@ -424,7 +444,10 @@ struct Interval {
 
 impl JoinStep {
     /// Returns the parts of a comparison between the sides, that of the left side first.
-    fn comparison<'a>(&self, condition: &'a Expr) -> Option<(&'a Expr, Operator, &'a Expr)> {
+    pub(super) fn comparison<'a>(
+        &self,
+        condition: &'a Expr,
+    ) -> Option<(&'a Expr, Operator, &'a Expr)> {
         let Expr::BinaryExpr(BinaryExpr { left, op, right }) = condition else { return None };
         let side_of = |part: &Expr| {
             let ids = ids_in([part]);
@@ -459,8 +482,13 @@ impl JoinStep {
             [true, true] => "FULL JOIN",
         };
 
+        let kind = match self.nullable_keys {
+            0 => kind.to_owned(),
+            count => format!("{kind} that matches NULL in {count} of its keys"),
+        };
+
         match self.method {
-            Method::Symmetric(None) => kind.to_owned(),
+            Method::Symmetric(None) => kind,
             Method::Symmetric(Some(Bounds { lower, upper })) => {
                 format!("{kind} from {lower} to {upper} ms")
             }

@@ -9,10 +9,15 @@ use tidegate::operator::Either;
 const KEY: Option<i64> = Some(0);
 
 fn left_join() -> Step<AsOf> {
-    let pairing =
-        Pairing { keys: 1, widths: [1, 1], is_outer: [true, false], condition: Arc::default() };
+    let pairing = Pairing {
+        keys: 1,
+        nullable_keys: 0,
+        widths: [1, 1],
+        is_outer: [true, false],
+        condition: Arc::default(),
+    };
     Step::new(
-        AsOf { pairing, slots: [slots(1), slots(1)] },
+        AsOf { pairing, slots: [slots(1), slots(1)], has_versions: true },
         Timing::InEventTime { time_to_live: None },
     )
 }
@@ -28,6 +33,31 @@ fn push(step: &mut Step<AsOf>, time: i64, is_left: bool) {
 }
 
 proptest! {
+    #[test]
+    fn deletions_end_the_same_versions_in_pages(changes in proptest::collection::vec((0..6_u8, 0..30_i64), 0..40)) {
+        let mut step = left_join();
+        let mut versions: Vec<(i64, Option<i64>)> = Vec::new();
+        for (kind, time) in changes {
+            if kind == 0 {
+                let deletion = RowChange::delete(row(&[KEY, None]));
+                step.push(time, deletion.key(1), Either::Second(deletion));
+                versions.push((versions.last().map_or(time, |last| time.max(last.0)), None));
+                continue;
+            }
+
+            push(&mut step, time, false);
+            let place = versions.partition_point(|version| version.0 <= time);
+            let deleted = versions.iter().rposition(|version| version.1.is_none()).map_or(0, |last| last + 1);
+            versions.splice(place..place.max(deleted), [(time, Some(time))]);
+        }
+
+        (0..30).for_each(|time| push(&mut step, time, true));
+        step.restart();
+        step.harness.end().unwrap();
+        let version_at = |time: i64| versions.iter().rfind(|version| version.0 <= time)?.1;
+        prop_assert_eq!(step.result(), sorted((0..30).map(|time| vec![Some(time), version_at(time)])));
+    }
+
     #[test]
     fn each_row_gets_the_version_of_its_time(rows in proptest::collection::vec((any::<bool>(), 0..6_i64), 0..40)) {
         let mut step = left_join();

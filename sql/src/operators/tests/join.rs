@@ -9,7 +9,8 @@ use std::time::Duration;
 use tidegate::operator::Either;
 
 pub(super) fn join(is_outer: [bool; 2], bounds: Option<Bounds>) -> Join {
-    let pairing = Pairing { keys: 1, widths: [1, 1], is_outer, condition: Arc::default() };
+    let pairing =
+        Pairing { keys: 1, nullable_keys: 0, widths: [1, 1], is_outer, condition: Arc::default() };
     Join {
         pairing,
         slots: [slots(1), slots(1)],

@@ -66,7 +66,9 @@ fn planned(settings: &str, query: &str) -> ([u32; 2], i64) {
         {query}"
     );
     let script = Script::read(&text, Extensions::default()).unwrap();
-    let plan = script.plan(&Reader::Terminal { has_checkpoints: false }, "").unwrap();
+    let plan = script
+        .plan(&Reader::Terminal { has_checkpoints: false }, "", crate::settings::JoinPlan::ByKeys)
+        .unwrap();
 
     let (input, timing) = match *plan.select.unwrap().flow.node {
         Node::Groups(input, step) => (input, step.context.timing),

@@ -1,0 +1,181 @@
+"""Measures the costs of one large key, with optimised programs. A figure beyond its limit is an error."""
+
+import argparse
+import os
+import re
+import subprocess
+from functools import cache
+from pathlib import Path
+from random import Random
+from typing import NamedTuple
+
+from engines import PROGRAMS, SQL, Flink, files, folder, newest_checkpoint, wait_until
+
+COUNTS = "(SELECT k, z, count(*) c, sum(v) s FROM e GROUP BY k, z) q"
+BOUNDS = "GROUP BY window_start, window_end"
+STEPS = "TABLE e, DESCRIPTOR(t), INTERVAL '10' SECOND, INTERVAL '1' HOUR"
+
+QUERIES = {
+    "GROUP BY of small keys": f"SELECT k, c FROM {COUNTS}",
+    "top 10 of counts": f"SELECT k, c FROM {COUNTS} ORDER BY c DESC LIMIT 10",
+    "join of counts": f"SELECT q.k, c FROM {COUNTS} JOIN (SELECT z FROM e WHERE v = 0) o ON q.z = o.z",
+    "interval join": "SELECT a.k, b.v FROM e a JOIN e b ON a.z = b.z AND b.t BETWEEN a.t AND a.t",
+    "temporal join": "SELECT a.k, b.v FROM e a JOIN newest FOR SYSTEM_TIME AS OF a.t b ON a.z = b.z",
+    "COUNT(DISTINCT)": "SELECT count(DISTINCT k), 1 FROM e",
+    "MIN and MAX of sums": f"SELECT min(s), max(s) FROM {COUNTS}",
+    "COUNT(DISTINCT) in CUMULATE": f"SELECT count(DISTINCT k), count(*) FROM CUMULATE({STEPS}) {BOUNDS}",
+    "COUNT(DISTINCT) in HOP": f"SELECT count(DISTINCT k), count(*) FROM HOP({STEPS}) {BOUNDS}",
+    "IS NOT DISTINCT FROM": "SELECT a.v, b.k FROM e a JOIN e b ON a.k IS NOT DISTINCT FROM b.v",
+    "FROM a, b, c": "SELECT a.k, b.k FROM e a, e b, e c WHERE a.v = c.k AND b.v = c.v",
+}
+KINDS = ["sorted-state", "in-order", "first", "interval-join", "as-of-join", "extremes", "distinct", "top", "sessions"]
+QUIET = ["--parallelism=1", "--progress=off"]
+
+
+class Usage(NamedTuple):
+    seconds: float
+    megabytes: int
+
+
+def measure(*command: object, output: Path = Path(os.devnull)) -> Usage:
+    with output.open("w") as printed:
+        job = subprocess.Popen([*map(str, command), *QUIET], stdout=printed, env={**os.environ, "RUST_LOG": "error"})
+    _, status, usage = os.wait4(job.pid, 0)
+    assert status == 0, command
+    return Usage(usage.ru_utime + usage.ru_stime, usage.ru_maxrss // 1000)
+
+
+@cache
+def tables(rows: int) -> str:
+    """Declares an hour of rows with half as many values of k, and one of z. The watermark stays before all of them."""
+    dice = Random(1)
+    path = folder() / "rows.csv"
+    with path.open("w") as output:
+        for number in range(rows):
+            minutes, millis = divmod(number * 3_600_000 // rows, 60_000)
+            output.write(f"{dice.randrange(rows // 2)},{number},0,2026-01-01 00:{minutes:02}:{millis / 1000:06.3f}\n")
+
+    return f"""CREATE TABLE e (k BIGINT, v BIGINT, z BIGINT, t TIMESTAMP(3), WATERMARK FOR t AS t - INTERVAL '1' DAY) {files(path, "csv")}
+        CREATE VIEW newest AS SELECT z, v, t FROM (SELECT *, ROW_NUMBER() OVER (PARTITION BY z ORDER BY t DESC) n FROM e) WHERE n = 1;
+        CREATE TABLE o (a BIGINT, b BIGINT) WITH ('connector' = 'blackhole');"""
+
+
+def script(name: str, rows: int) -> str:
+    return f"{tables(rows)} INSERT INTO o {QUERIES[name]}"
+
+
+def operators() -> bool:
+    """Takes the best of three runs at each size."""
+    sizes = (100_000, 1_000_000)
+    jobs = {f"SQL, {name}": [[SQL, script(name, rows)] for rows in sizes] for name in QUERIES}
+    jobs |= {f"Rust, {kind}": [[f"{PROGRAMS}/examples/large_key", kind, str(rows)] for rows in sizes] for kind in KINDS}
+
+    worst = 0.0
+    for name, commands in jobs.items():
+        small, large = (min(measure(*command).seconds for _ in range(3)) for command in commands)
+        print(f"growth: {name}: {small:.2f} and {large:.2f} CPU-s, {large / small:.1f} times", flush=True)
+        worst = max(worst, large / small)
+    return worst <= 15
+
+
+def flink() -> bool:
+    """Takes the best of three runs of each engine, in turns. Flink's time to plan and start a job is subtracted."""
+    peer = Flink()
+    ratios: list[float] = []
+    for name in ("top 10 of counts", "join of counts"):
+        text = script(name, 1_000_000)
+        runs = [(measure(SQL, text).seconds, peer.run(text), peer.run(script(name, 100))) for _ in range(3)]
+        ours, theirs, start = map(min, zip(*runs, strict=True))
+        ratios.append((theirs - start) / ours)
+        print(f"growth: {name}: {ours:.2f} CPU-s, Flink {theirs - start:.2f}, {ratios[-1]:.1f} times", flush=True)
+    return min(ratios) >= 3
+
+
+def sorting() -> bool:
+    rows = 10_000_000
+    dice = Random(1)
+    unsorted, output = folder() / "rows.csv", folder() / "sorted.csv"
+    with unsorted.open("w") as lines:
+        lines.write("n,text\n")
+        lines.writelines(f"{number * 7_654_321 % rows},x{dice.randbytes(96).hex()}\n" for number in range(rows))
+
+    options = ["--format=csv", "--state-backend=rocksdb", "--state-memory=128"]
+    usage = measure(SQL, f"SELECT * FROM '{unsorted}' ORDER BY n", *options, output=output)
+    assert output.stat().st_size == unsorted.stat().st_size
+    with output.open() as lines:
+        next(lines)
+        assert all(line.startswith(f"{number},") for number, line in enumerate(lines))
+    print(f"growth: ORDER BY of {output.stat().st_size // 10**6} MB: {usage.seconds:.0f} CPU-s, {usage.megabytes} MB", flush=True)
+    return usage.megabytes <= 512
+
+
+class StoringJoin:
+    """A join that stores all rows of a folder under one key. A negative row is their partner, and has them counted."""
+
+    def __init__(self) -> None:
+        self.input, self.state, self.log = folder(), folder(), folder() / "log"
+        self.megabytes = 0
+
+    def add(self, numbers: range) -> None:
+        hidden = folder() / "rows"
+        with hidden.open("w") as lines:
+            lines.writelines(f"0,{number}\n" for number in numbers)
+        hidden.rename(self.input / f"from{numbers.start}.csv")
+
+    def start(self, parallelism: int) -> None:
+        text = f"""CREATE TABLE e (z BIGINT, v BIGINT) {files(self.input, "csv", ", 'source.monitor-interval' = '100 ms'")}
+            CREATE TABLE o (a BIGINT, b BIGINT) WITH ('connector' = 'print');
+            INSERT INTO o SELECT * FROM e WHERE v % 1000 = 999 UNION ALL
+            SELECT count(*), sum(a.v) FROM e a JOIN e b ON a.z = b.z WHERE a.v >= 0 AND b.v < 0 HAVING count(*) % 1000 = 0"""
+        options = ["--state-backend=rocksdb", "--state-memory=256", f"--checkpoint-dir={self.state}", "--restore=latest"]
+        with self.log.open("w") as log:
+            command = [SQL, text, f"--parallelism={parallelism}", "--checkpoint-interval=2000", *options]
+            self.process = subprocess.Popen(command, stdout=log, stderr=log)
+
+    def await_row(self, row: str) -> None:
+        """Waits for a row, and for a complete checkpoint after it."""
+        wait_until(lambda: self.process.poll() is not None or row in self.log.read_text())
+        assert self.process.poll() is None, self.log.read_text()[-1000:]
+        begun = newest_checkpoint(self.state)
+        wait_until(lambda: newest_checkpoint(self.state) > begun + 1)
+
+    def shared_files(self) -> set[Path]:
+        return set(self.state.glob("*/shared/*"))
+
+    def kill(self) -> None:
+        for peak in re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{self.process.pid}/status").read_text()):
+            self.megabytes = max(self.megabytes, int(peak) // 1000)
+        self.process.kill()
+        self.process.wait()
+
+
+def size() -> bool:
+    rows = 20_000_000
+    job = StoringJoin()
+    job.add(range(rows))
+    job.start(parallelism=1)
+    try:
+        job.await_row(f"[0, {rows // 4 - 1}]")
+        job.kill()
+        job.start(parallelism=2)
+        job.await_row(f"[0, {rows - 1}]")
+
+        before = job.shared_files()
+        job.add(range(rows, rows + 1000))
+        job.await_row(f"[0, {rows + 999}]")
+        added = sum(path.stat().st_size for path in job.shared_files() - before)
+
+        job.add(range(-1, 0))
+        job.await_row(f"[{rows + 1000}, {sum(range(rows + 1000))}]")
+    finally:
+        job.kill()
+    print(f"growth: {rows:,} rows of one key, killed and rescaled: {job.megabytes} MB; 1,000 more add {added:,} bytes", flush=True)
+    return added < 50_000_000
+
+
+if __name__ == "__main__":
+    figures = {figure.__name__: figure for figure in (operators, size, sorting, flink)}
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("figures", nargs="+", choices=figures)
+    if missed := [name for name in parser.parse_args().figures if not figures[name]()]:
+        raise SystemExit(f"beyond their limits: {', '.join(missed)}")
