@@ -4,6 +4,7 @@ import argparse
 import os
 import re
 import subprocess
+from contextlib import suppress
 from functools import cache
 from pathlib import Path
 from random import Random
@@ -139,8 +140,14 @@ class StoringJoin:
         begun = newest_checkpoint(self.state)
         wait_until(lambda: newest_checkpoint(self.state) > begun + 1)
 
-    def shared_files(self) -> set[Path]:
-        return set(self.state.glob("*/shared/*"))
+    def stored_files(self) -> dict[Path, int]:
+        """Returns the sizes of all files, since a checkpoint keeps small changes in its own."""
+        sizes = {}
+        for parent, _, names in os.walk(self.state):
+            for path in (Path(parent, name) for name in names):
+                with suppress(FileNotFoundError):
+                    sizes[path] = path.stat().st_size
+        return sizes
 
     def kill(self) -> None:
         for peak in re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{self.process.pid}/status").read_text()):
@@ -160,17 +167,17 @@ def size() -> bool:
         job.start(parallelism=2)
         job.await_row(f"[0, {rows - 1}]")
 
-        before = job.shared_files()
+        before = job.stored_files()
         job.add(range(rows, rows + 1000))
         job.await_row(f"[0, {rows + 999}]")
-        added = sum(path.stat().st_size for path in job.shared_files() - before)
+        added = sum(length for path, length in job.stored_files().items() if path not in before)
 
         job.add(range(-1, 0))
         job.await_row(f"[{rows + 1000}, {sum(range(rows + 1000))}]")
     finally:
         job.kill()
     print(f"growth: {rows:,} rows of one key, killed and rescaled: {job.megabytes} MB; 1,000 more add {added:,} bytes", flush=True)
-    return added < 50_000_000
+    return 0 < added < 50_000_000
 
 
 if __name__ == "__main__":
