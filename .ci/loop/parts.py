@@ -124,6 +124,7 @@ LONG = [
     ),
     *integration("nexmark_parts", "bare_loops::two_threads::tests::two_threads_answer"),  # The loops of one thread.
     *integration("programs", "flights::the_whole_year"),  # January.
+    *integration("programs", "tutorial::each_step"),  # A new crate, and the examples of the manual.
     *integration(
         "recovery",
         "larger_than_memory::session_windows",  # Windows with triggers.
@@ -148,7 +149,7 @@ LONG_TIMING += integration(
 )
 
 NEW_CRATES = [
-    *integration("programs", "compile_errors::", "rocksdb_command::", "tutorial::"),
+    *integration("programs", "compile_errors::", "rocksdb_command::"),
     Tests("tidegate::front_door", "new_project::a_new_crate_prints*"),
 ]
 
@@ -226,7 +227,7 @@ PARTS = [
         "new-crates",
         Stage.ALONE,
         NEW_CRATES,
-        paths=PACKAGING + "|compile_errors|rocksdb_command|/tidegate/rocksdb|tutorial",
+        paths=PACKAGING + "|compile_errors|rocksdb_command|/tidegate/rocksdb",
     ),
     Part("timeouts", Stage.ALONE, TIMEOUTS, ["kafka"], paths=PACE, threads=3),
     Part("timing", Stage.ALONE, TIMING, ["kafka", "postgres"], paths=PACE, threads=1),
