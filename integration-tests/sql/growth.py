@@ -141,7 +141,7 @@ class StoringJoin:
         wait_until(lambda: newest_checkpoint(self.state) > begun + 1)
 
     def stored_files(self) -> dict[Path, int]:
-        """Returns the sizes of all files, since a checkpoint keeps small changes in its own."""
+        """Returns the sizes of all files, since the checkpoints of a small state share none."""
         sizes = {}
         for parent, _, names in os.walk(self.state):
             for path in (Path(parent, name) for name in names):
