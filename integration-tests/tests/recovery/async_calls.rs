@@ -159,6 +159,12 @@ fn dead_letters(verb: &str, folder: &Path, more: &[&str]) -> String {
     run_command(command.arg(folder.join("letters")).args(more)).well()
 }
 
+/// Waits for a letter with this reason. A job creates its folder only after it has started.
+fn wait_for_letter(folder: &Path, reason: &str) {
+    until("the folder is there", || folder.join("letters").exists());
+    until("the letter is there", || dead_letters("list", folder, &["--json"]).contains(reason));
+}
+
 #[test]
 fn marked_letters_get_their_answer_once_through_kills() {
     let mut dice = Dice::new("marked letters");
@@ -212,9 +218,7 @@ fn marked_letters_come_back_while_the_job_runs() {
         .filter(|n| *n == 7)
         .sink("answers", answers.clone());
     let job = env.start("asking").expect("it starts");
-    until("the letter is there", || {
-        dead_letters("list", folder, &["--json"]).contains("it is down")
-    });
+    wait_for_letter(folder, "it is down");
     fs::write(folder.join(MENDED), "").expect("a file");
     dead_letters("retry", folder, &["--all"]);
     until("its answer is there", || answers.values() == [7]);
@@ -241,9 +245,7 @@ fn binary_records_come_back_unchanged() {
         .filter(move |bytes| *bytes == record(7))
         .sink("answers", answers.clone());
     let job = env.start("asking").expect("it starts");
-    until("the letter is there", || {
-        dead_letters("list", folder, &["--json"]).contains("it is down")
-    });
+    wait_for_letter(folder, "it is down");
     fs::write(folder.join(MENDED), "").expect("a file");
     dead_letters("retry", folder, &["--all"]);
     until("its answer is there", || answers.values() == [record(7)]);
