@@ -52,7 +52,7 @@ pub(super) fn run(args: &ImportArgs) -> Result<String> {
             args.state
         ))
     })?;
-    if !args.remove && imported.rows > 0 && rows.entry_type().layout != Layout::Timers {
+    if imported.added > 0 && rows.entry_type().layout != Layout::Timers {
         warn_of_timers(&job, &state);
     }
 
