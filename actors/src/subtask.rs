@@ -19,6 +19,7 @@ use crate::state_backend::StateCoordinator;
 use crate::subtask::addresses::{Reports, SubtaskAddresses};
 use crate::subtask::snapshots::SubtaskCheckpointCoordinator;
 use crate::system::failpoints::failpoint;
+use crate::system::program;
 use actix::fut::wrap_future;
 use actix::prelude::*;
 use memory::ProcessMemory;
@@ -194,6 +195,7 @@ impl SubtaskActor {
         let deadline =
             rehearsal.map(|kind| preloaded::warm_up_deadline(kind, predecessor.is_some()));
         let participant = Participant::new(self.exit.subtask, mode, restored.clone())
+            .of_program(program::identifier())
             .reporting_progress(self.turn_extender())
             .rehearsing(rehearsal)
             .warming_up(deadline)

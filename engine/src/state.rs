@@ -3,13 +3,17 @@
 mod backed;
 mod broadcast;
 pub(crate) mod cache;
+mod checkpointed;
+mod chunked;
 mod combining;
 mod context;
 mod deadlines;
 mod elements;
 mod entry;
+mod expiry;
 mod list;
 mod map;
+mod map_table;
 mod migration;
 #[doc(hidden)]
 pub mod paged;
@@ -30,6 +34,7 @@ mod value;
 
 pub use backed::BackedTable;
 pub use broadcast::{BroadcastState, BroadcastStates};
+pub(crate) use chunked::{ChunkedList, Position};
 pub use combining::{AggregatingState, ReducingState};
 pub use context::{BroadcastContext, RecordContext};
 pub(crate) use deadlines::SpilledDeadlines;

@@ -4,12 +4,10 @@ use clap::{Parser, ValueEnum};
 use tidegate::prelude::*;
 use tidegate::window::{Count, distinct, max, min, top};
 
-/// The length of the stretches within which numbers are out of order.
-const DISORDER: u64 = 10_000;
-
 #[derive(Clone, Copy, ValueEnum)]
 enum Kind {
     SortedState,
+    MapState,
     InOrder,
     First,
     IntervalJoin,
@@ -23,17 +21,20 @@ enum Kind {
 #[derive(Parser)]
 struct Arguments {
     kind: Kind,
-    /// A multiple of 10,000
+    /// A multiple of the disorder
     records: u64,
+    /// The length of the stretches within which numbers are shuffled
+    #[arg(long, default_value_t = 10_000)]
+    disorder: u64,
     #[command(flatten)]
     env: EnvArgs,
 }
 
 /// Stores all numbers, and prints their sum once it has this many.
 #[derive(Clone)]
-struct Store(u64);
+struct StoreSorted(u64);
 
-impl KeyedProcessFunction<u8, u64> for Store {
+impl KeyedProcessFunction<u8, u64> for StoreSorted {
     type Out = u64;
     type State = SortedState<u8, u64, u64>;
 
@@ -53,7 +54,7 @@ impl KeyedProcessFunction<u8, u64> for Store {
         out: &mut C,
     ) -> Result {
         if all.insert(cx, number, number).is_some() {
-            return Err(Error::user(format_args!("{number} has come twice")));
+            return Err(repeated(number));
         }
         if all.len(cx) as u64 == self.0 {
             out.collect(Timestamp::MIN, all.range(cx, ..).map(|(_, number)| number).sum())?;
@@ -62,16 +63,55 @@ impl KeyedProcessFunction<u8, u64> for Store {
     }
 }
 
+/// Does the same with a `MapState`.
+#[derive(Clone)]
+struct StoreHashed(u64);
+
+impl KeyedProcessFunction<u8, u64> for StoreHashed {
+    type Out = u64;
+    type State = MapState<u8, u64, u64>;
+
+    fn open(
+        &mut self,
+        states: &mut KeyedStates<u8>,
+        _: &mut OpenContext<'_>,
+    ) -> Result<Self::State> {
+        states.map("numbers")
+    }
+
+    fn process<C: Collector<u64>>(
+        &mut self,
+        all: &mut Self::State,
+        cx: &ProcessContext<'_, u8>,
+        number: u64,
+        out: &mut C,
+    ) -> Result {
+        if all.insert(cx, number, number).is_some() {
+            return Err(repeated(number));
+        }
+        if all.len(cx) as u64 == self.0 {
+            let mut sum = 0;
+            all.for_each(cx, |_, number| sum += number);
+            out.collect(Timestamp::MIN, sum)?;
+        }
+        Ok(())
+    }
+}
+
+fn repeated(number: u64) -> Error {
+    Error::user(format_args!("{number} has come twice"))
+}
+
 fn discard<T: tidegate::stream::Record>(results: DataStream<T, impl Upstream<Out = T>>) {
     results.sink("nowhere", BlackHole);
 }
 
 fn main() -> Result {
-    let Arguments { kind, records, env } = Arguments::parse();
+    let Arguments { kind, records, disorder, env } = Arguments::parse();
     let env = StreamEnv::new(env);
 
     let numbers = |name| {
-        let shuffled = |number| number - number % DISORDER + number * 7919 % DISORDER;
+        let shuffled = move |number| number - number % disorder + number * 7919 % disorder;
         let times =
             WatermarkStrategy::none().timestamps(|number: &u64| Timestamp(3 * *number as i64));
         env.source(name, Generator::new(records, shuffled)).watermarks(times).boxed()
@@ -83,7 +123,8 @@ fn main() -> Result {
     let gap = Duration::from_millis(2);
 
     match kind {
-        Kind::SortedState => _ = keyed("a").process(Store(records)).sink("sum", Print::new()),
+        Kind::SortedState => _ = keyed("a").process(StoreSorted(records)).sink("sum", Print::new()),
+        Kind::MapState => _ = keyed("a").process(StoreHashed(records)).sink("sum", Print::new()),
         Kind::InOrder => discard(keyed("a").in_event_time_order()),
         Kind::First => discard(keyed("a").first_within(gap)),
         Kind::IntervalJoin => {

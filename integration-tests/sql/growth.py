@@ -29,7 +29,7 @@ QUERIES = {
     "IS NOT DISTINCT FROM": "SELECT a.v, b.k FROM e a JOIN e b ON a.k IS NOT DISTINCT FROM b.v",
     "FROM a, b, c": "SELECT a.k, b.k FROM e a, e b, e c WHERE a.v = c.k AND b.v = c.v",
 }
-KINDS = ["sorted-state", "in-order", "first", "interval-join", "as-of-join", "extremes", "distinct", "top", "sessions"]
+KINDS = ["sorted-state", "map-state", "in-order", "first", "interval-join", "as-of-join", "extremes", "distinct", "top", "sessions"]
 QUIET = ["--parallelism=1", "--progress=off"]
 
 
@@ -69,7 +69,8 @@ def operators() -> bool:
     """Takes the best of three runs at each size."""
     sizes = (100_000, 1_000_000)
     jobs = {f"SQL, {name}": [[SQL, script(name, rows)] for rows in sizes] for name in QUERIES}
-    jobs |= {f"Rust, {kind}": [[f"{PROGRAMS}/examples/large_key", kind, str(rows)] for rows in sizes] for kind in KINDS}
+    program = f"{PROGRAMS}/examples/large_key"
+    jobs |= {f"Rust, {kind}": [[program, kind, str(rows), f"--disorder={rows}"] for rows in sizes] for kind in KINDS}
 
     worst = 0.0
     for name, commands in jobs.items():

@@ -6,6 +6,7 @@ import unittest
 
 from engines import HERE, answer, attempt, counted, files, saved
 from test_edits import copy, run_until, script
+from test_golden import released
 
 ROWS = [(None if number % 5 == 0 else number % 7, number % 4, number) for number in range(12)]
 AS_WRITTEN = "SET 'table.exec.join-plan' = 'as-written';"
@@ -36,6 +37,14 @@ BEFORE = "".join(f"a,{value},-1,{value}\n" for value in range(40))
 AFTER = "a,35,38,50\nz,0,0,99000\n"
 RESULTS = ["q1> +I[a, 35, 38]", "q2> +I[a, 38, 35]", "q3> +U[a, 41, 40]", "q4> +I[a, 37, 37]"]
 
+# The row after the savepoint changes one of 40 counts. Each query has a line that needs the others.
+COUNTS = "(SELECT k, v, count(*) c FROM e GROUP BY k, v) q"
+OVER_CHANGES = {
+    f"SELECT k, v, c FROM (SELECT *, ROW_NUMBER() OVER (PARTITION BY k ORDER BY c, v) n FROM {COUNTS}) r WHERE n <= 36": "q5> +U[a, 36, 1]",
+    f"SELECT k, max(v), min(v) FROM {COUNTS} WHERE c = 1 AND v <= 35 GROUP BY k": "q6> +U[a, 34, 0]",
+    f"SELECT q.k, q.v, q.c FROM {COUNTS} JOIN (SELECT k FROM e WHERE v = 0) o ON q.k = o.k": "q7> -U[a, 35, 1]",
+}
+
 
 class JoinPlans(unittest.TestCase):
     def test_answers_stay_the_same_and_only_joins_without_a_key_get_a_warning(self) -> None:
@@ -64,6 +73,15 @@ class JoinPlans(unittest.TestCase):
         options = [f"--restore={first}", "--state-backend=rocksdb", "--workers=2", "--parallelism=2"]
         later = run_until(script(AFTER, *QUERIES), [*RESULTS, KEPT], *options)
         run_until(script("a,36,39,99000\n", *QUERIES), ["q1> +I[a, 36, 39]", KEPT], f"--restore={later}")
+
+    def test_a_released_savepoint_keeps_its_plan_and_gets_pages(self) -> None:
+        golden = HERE / "golden/0.1.1-large-keys"
+        queries = (*QUERIES, *OVER_CHANGES)
+        if not golden.exists():
+            shutil.copytree(run_until(script(BEFORE, *queries), ["[a, 40, 40]", "q7> +I[a, 39, 1]"], program=released()), golden)
+
+        options = [f"--restore={copy(golden)}", "--state-backend=rocksdb", "--parallelism=3"]
+        run_until(script(AFTER, *queries), [*RESULTS, *OVER_CHANGES.values(), KEPT], *options)
 
     def test_a_savepoint_with_pages_keeps_the_plan_by_keys(self) -> None:
         golden = HERE / "golden/with-pages"

@@ -69,17 +69,18 @@ class LargeKeys(unittest.TestCase):
         for query, output in outputs.items():
             self.assertEqual(applied(output), counted(expected[query]), query)
 
-    def test_a_sorted_state_in_rust_is_exact_through_a_kill_and_a_rescale(self) -> None:
-        state = folder()
-        command = [f"{PROGRAMS}/examples/large_key", "sorted-state", "10000", "--progress=off", f"--checkpoint-dir={state}", *LITTLE_MEMORY]
-        with subprocess.Popen([*command, "--parallelism=2", "--source-rate=500", "--checkpoint-interval=200"]) as job:
-            try:
-                wait_until(lambda: job.poll() is not None or newest_checkpoint(state) > 3)
-            finally:
-                job.kill()
+    def test_maps_in_rust_are_exact_through_a_kill_and_a_rescale(self) -> None:
+        for kind in ("sorted-state", "map-state"):
+            checkpoints = folder()
+            command = [f"{PROGRAMS}/examples/large_key", kind, "10000", "--progress=off", f"--checkpoint-dir={checkpoints}", *LITTLE_MEMORY]
+            with subprocess.Popen([*command, "--parallelism=2", "--source-rate=1000", "--checkpoint-interval=200"]) as job:
+                try:
+                    wait_until(lambda job=job, checkpoints=checkpoints: job.poll() is not None or newest_checkpoint(checkpoints) > 6)
+                finally:
+                    job.kill()
 
-        printed = subprocess.check_output([*command, "--parallelism=3", "--restore=latest"], text=True)
-        self.assertEqual(printed.split()[-1], str(sum(range(10_000))))
+            printed = subprocess.check_output([*command, "--parallelism=3", "--restore=latest"], text=True)
+            self.assertEqual(printed.split()[-1], str(sum(range(10_000))), kind)
 
     def test_order_by_merges_its_runs(self) -> None:
         lines = [f"{number * 7919 % 30011},{'x' * 500}" for number in range(30_000)]

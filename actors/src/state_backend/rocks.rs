@@ -12,6 +12,7 @@ mod ingest;
 mod jobs;
 mod key_filter;
 mod layout;
+mod lazy;
 mod local_copies;
 mod log;
 mod memory;

@@ -181,7 +181,7 @@ where
 
     fn current_paged<G: Key>(
         &self,
-        (rows, acc): &Self::Running,
+        (rows, acc): &mut Self::Running,
         group: &G,
         tails: &mut Tails,
     ) -> Result<Self::Out> {

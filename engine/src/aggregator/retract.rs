@@ -3,7 +3,7 @@
 use super::{Aggregator, Count, OfValue, Tails, checked, is_less};
 use crate::checkpoint::{Key, StateValue};
 use crate::error::Result;
-use crate::state::paged::PagedMap;
+use crate::state::paged::{Edit, PagedMap, Tree};
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -60,7 +60,7 @@ pub trait Retract<T>: Aggregator<T> {
     #[doc(hidden)]
     fn current_paged<G: Key>(
         &self,
-        acc: &Self::Running,
+        acc: &mut Self::Running,
         _: &G,
         _: &mut Tails,
     ) -> Result<Self::Out> {
@@ -112,7 +112,7 @@ pub trait Tally<V>: StateValue + Default {
         Ok(self.retract(value))
     }
 
-    fn current_paged<G: Key>(&self, _: &G, _: &mut Tails) -> Result<Self::Out> {
+    fn current_paged<G: Key>(&mut self, _: &G, _: &mut Tails) -> Result<Self::Out> {
         Ok(self.current())
     }
 }
@@ -155,7 +155,7 @@ where
         tally.retract_paged((self.value)(row), group, tails)
     }
 
-    fn current_paged<G: Key>(&self, tally: &R, group: &G, tails: &mut Tails) -> Result<R::Out> {
+    fn current_paged<G: Key>(&self, tally: &mut R, group: &G, tails: &mut Tails) -> Result<R::Out> {
         tally.current_paged(group, tails)
     }
 }
@@ -260,7 +260,7 @@ impl<V: StateValue + PartialOrd + Clone + Send, const IS_MAX: bool> Tally<V>
     }
 
     fn tails<G: Key>(way: &[u32]) -> Tails {
-        Tails::new::<G, Ordered<V>, u64>(way).sorted_by_type()
+        Tails::new::<G, Ordered<V>, u64, V>(way)
     }
 
     fn insert_paged<G: Key>(&mut self, value: V, group: &G, tails: &mut Tails) -> Result {
@@ -268,25 +268,39 @@ impl<V: StateValue + PartialOrd + Clone + Send, const IS_MAX: bool> Tally<V>
             self.insert(value);
             return Ok(());
         };
-
-        let mut counts = PagedMap::new(&mut self.0, tail);
-        let value = Ordered(value);
-        match counts.get_mut(&value)? {
-            Some(rows) => *rows += 1,
-            None => counts.insert_new(value, 1)?,
-        }
-        Ok(())
+        self.with_tail(tail)?.update(Ordered(value), |rows| *rows += 1)
     }
 
     fn retract_paged<G: Key>(&mut self, value: V, group: &G, tails: &mut Tails) -> Result<bool> {
         let Some(tail) = tails.after(self.0.len(), group) else { return Ok(self.retract(value)) };
-
-        let mut counts = PagedMap::new(&mut self.0, tail);
-        let value = Ordered(value);
-        Ok(match counts.get_mut(&value)? {
-            Some(1) => counts.remove(&value)?.is_some(),
-            rows => rows.is_some_and(count_down),
+        self.with_tail(tail)?.edit(Ordered(value), |found| match found {
+            Some(1) => (Edit::Remove, true),
+            rows => (Edit::Keep, rows.is_some_and(count_down)),
         })
+    }
+
+    fn current_paged<G: Key>(&mut self, group: &G, tails: &mut Tails) -> Result<V> {
+        // After a change of the order, the extreme may be in the tail.
+        if let Some(tail) = tails.after(self.0.len(), group) {
+            self.with_tail(tail)?;
+        }
+        Ok(self.current())
+    }
+}
+
+type Counts<'a, G, V> = PagedMap<'a, G, Ordered<V>, u64, &'a mut BTreeMap<Ordered<V>, u64>>;
+
+impl<V: StateValue + PartialOrd + Clone, const IS_MAX: bool> Extreme<V, IS_MAX> {
+    /// Returns the values of a large group, in this program's order.
+    fn with_tail<'a, G: Key>(
+        &'a mut self,
+        tail: Tree<'a, G, Ordered<V>, u64>,
+    ) -> Result<Counts<'a, G, V>> {
+        let mut counts = PagedMap::new(&mut self.0, tail);
+        if counts.has_other_order()? {
+            counts.repair(|known, other| *known += other)?;
+        }
+        Ok(counts)
     }
 }
 

@@ -5,10 +5,9 @@
 
 use crate::checkpoint::schema::Shape;
 use crate::checkpoint::{Key, StateValue, StateVisitor};
-use crate::error::{Error, Result};
-use crate::state::paged::{LIMITS, Pages, SORT_AGAIN, Tree};
+use crate::error::Result;
+use crate::state::paged::{LIMITS, MAX_SCANNED_ITEMS, Pages, Tree};
 use std::any::Any;
-use xxhash_rust::xxh3::xxh3_64;
 
 /// The name of the state with the accumulators.
 pub(crate) const GROUPS: &str = "groups";
@@ -16,7 +15,8 @@ pub(crate) const GROUPS: &str = "groups";
 type ShapeOfEntry = fn() -> &'static Shape;
 
 trait AnyPages: Any {
-    fn has_other_sorting(&self, state: &StateVisitor<'_>) -> bool;
+    /// Returns `true` if a short head may have or need a tail.
+    fn is_in_use(&self) -> bool;
 
     fn clear(&mut self, group: &dyn Any) -> Result;
 
@@ -24,8 +24,8 @@ trait AnyPages: Any {
 }
 
 impl<G: Key, S: StateValue + Clone, V: StateValue> AnyPages for Pages<G, S, V> {
-    fn has_other_sorting(&self, state: &StateVisitor<'_>) -> bool {
-        Pages::has_other_sorting(self, state)
+    fn is_in_use(&self) -> bool {
+        self.spills() || !self.is_empty()
     }
 
     fn clear(&mut self, group: &dyn Any) -> Result {
@@ -42,26 +42,22 @@ impl<G: Key, S: StateValue + Clone, V: StateValue> AnyPages for Pages<G, S, V> {
 pub struct Tails {
     way: Vec<u32>,
     pages: Option<Box<dyn AnyPages>>,
-    is_sorted_by_type: bool,
-    /// A number that changes with the shape of the items.
-    pub(super) version: u32,
+    /// The length from which a head may have or need a tail.
+    min_head: usize,
+    /// `true` if the last head had that length.
+    was_large: bool,
     pub(super) parts: Vec<Tails>,
 }
 
 impl Tails {
-    /// Creates the pages for the heads at the end of `way`.
-    pub(super) fn new<G: Key, S: StateValue + Clone, V: StateValue>(way: &[u32]) -> Self {
+    /// Creates the pages for the heads at the end of `way`. Their order follows from the type `T`.
+    pub(super) fn new<G: Key, S: StateValue + Clone, V: StateValue, T>(way: &[u32]) -> Self {
         Tails {
             way: way.to_vec(),
-            pages: Some(Box::new(Pages::<G, S, V>::at(way, GROUPS, LIMITS))),
-            version: xxh3_64(format!("{:?}", Shape::of::<V>()).as_bytes()) as u32,
+            pages: Some(Box::new(Pages::<G, S, V>::at(way, GROUPS, LIMITS).sorted_by::<T>())),
+            min_head: MAX_SCANNED_ITEMS.min(LIMITS.head_in_memory),
             ..Tails::default()
         }
-    }
-
-    /// Notes that the order of the items may change with the fields or variants of their type.
-    pub(super) fn sorted_by_type(self) -> Self {
-        Tails { is_sorted_by_type: true, ..self }
     }
 
     pub(super) fn of_parts(parts: Vec<Tails>) -> Self {
@@ -75,15 +71,20 @@ impl Tails {
         head: usize,
         group: &'a G,
     ) -> Option<Tree<'a, G, S, V>> {
-        let pages: &mut dyn Any = self.pages.as_deref_mut().filter(|_| head >= LIMITS.head)?;
+        self.was_large = head >= self.min_head;
+        let pages: &mut dyn Any = self.pages.as_deref_mut().filter(|_| self.was_large)?;
         let pages: &mut Pages<G, S, V> =
             pages.downcast_mut().expect("the same aggregator has created them");
+
+        // The caller may cut this head.
+        self.min_head = LIMITS.head;
         Some(pages.tree(group, &self.way))
     }
 
-    /// Drops what a group without rows still has, because an earlier program had another filter.
+    /// Drops what the present group still has without any rows, because an earlier program had another filter.
+    #[inline]
     pub(crate) fn clear(&mut self, group: &dyn Any) -> Result {
-        if let Some(pages) = &mut self.pages {
+        if let Some(pages) = self.pages.as_mut().filter(|_| self.was_large) {
             pages.clear(group)?;
         }
         self.parts.iter_mut().try_for_each(|part| part.clear(group))
@@ -91,13 +92,10 @@ impl Tails {
 
     pub(crate) fn state(&mut self, entry: ShapeOfEntry, state: &mut StateVisitor<'_>) -> Result {
         if let Some(pages) = &mut self.pages {
-            if self.is_sorted_by_type && pages.has_other_sorting(state) {
-                return Err(Error::user(format_args!(
-                    "could not restore the state '{GROUPS}': the type of a minimum or maximum has changed, and the values of its large \
-                     groups are stored in the old order; {SORT_AGAIN}"
-                )));
-            }
             pages.state(entry, state)?;
+            if pages.is_in_use() {
+                self.min_head = LIMITS.head;
+            }
         }
         self.parts.iter_mut().try_for_each(|part| part.state(entry, state))
     }

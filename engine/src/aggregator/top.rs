@@ -4,6 +4,7 @@ mod running;
 
 use super::{AGGREGATE, Aggregator, Retract, is_less};
 use crate::checkpoint::{StateParameters, StateValue, canonical};
+use std::cmp::Ordering;
 
 /// Keeps the `n` records with the highest scores, the highest first. For the lowest, wrap the score in
 /// [`Reverse`](std::cmp::Reverse).
@@ -50,17 +51,31 @@ impl<F> Top<F> {
         F: Fn(&T) -> S,
     {
         let score = (self.score)(record);
-        let stays_ahead = |other: &T| {
-            let other_score = (self.score)(other);
-            is_less(&score, &other_score)
-                || !is_less(&other_score, &score) && wins_tie(other, record)
-        };
+        let stays_ahead = |other: &T| self.compare_with(other, record, &score).is_le();
 
         // Most records lose against the last one.
         if best.len() >= self.n && best.last().is_none_or(stays_ahead) {
             return None;
         }
         Some(best.partition_point(stays_ahead))
+    }
+
+    /// Compares a record with another one whose score is known. The better one is less.
+    #[inline(always)]
+    fn compare_with<T, S>(&self, record: &T, other: &T, other_score: &S) -> Ordering
+    where
+        T: StateValue,
+        S: PartialOrd + 'static,
+        F: Fn(&T) -> S,
+    {
+        let score = (self.score)(record);
+        if is_less(other_score, &score) {
+            Ordering::Less
+        } else if is_less(&score, other_score) {
+            Ordering::Greater
+        } else {
+            break_tie(record, other)
+        }
     }
 
     fn keep<T>(&self, best: &mut Vec<T>, place: usize, record: T) {
@@ -70,9 +85,9 @@ impl<F> Top<F> {
 }
 
 #[cold]
-fn wins_tie<T: StateValue>(record: &T, other: &T) -> bool {
+fn break_tie<T: StateValue>(record: &T, other: &T) -> Ordering {
     // A record that can't be encoded fails the next checkpoint.
-    canonical::encode(record).ok() <= canonical::encode(other).ok()
+    canonical::encode(record).ok().cmp(&canonical::encode(other).ok())
 }
 
 impl<T, S, F> Aggregator<T> for Top<F>

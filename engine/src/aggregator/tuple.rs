@@ -76,8 +76,8 @@ macro_rules! tuple {
                 Ok($(self.$index.retract_paged(&mut acc.$index, row, group, &mut tails.parts[$index])?)&&*)
             }
 
-            fn current_paged<Group: Key>(&self, acc: &Self::Running, group: &Group, tails: &mut Tails) -> Result<Self::Out> {
-                Ok(($(self.$index.current_paged(&acc.$index, group, &mut tails.parts[$index])?,)*))
+            fn current_paged<Group: Key>(&self, acc: &mut Self::Running, group: &Group, tails: &mut Tails) -> Result<Self::Out> {
+                Ok(($(self.$index.current_paged(&mut acc.$index, group, &mut tails.parts[$index])?,)*))
             }
         }
     };

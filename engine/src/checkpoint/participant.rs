@@ -8,6 +8,7 @@ use super::progress::{Listener, Listening};
 use super::restore::RestoredJob;
 use super::snapshot::{OperatorSnapshot, TaskStateSnapshot};
 use crate::checkpoint::backing_store::BackingStoreFactory;
+use crate::hash::{key_hash, random};
 use handover::Handover;
 use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell, RefMut};
@@ -52,6 +53,7 @@ struct Shared {
     spill: Option<Rc<dyn BackingStoreFactory>>,
     spills_when_short: bool,
     progress: Option<Listener>,
+    program: Option<u64>,
     leaves: Cell<u32>,
     pending: RefCell<VecDeque<PendingCheckpoint>>,
     /// The newest checkpoint that is aborted. Later barriers of it, or of older ones, are ignored.
@@ -126,6 +128,19 @@ impl Participant {
             shared.progress = Some(listener);
         }
         self
+    }
+
+    /// Identifies the build of the running program. Must be called before any stage has a clone.
+    pub fn of_program(mut self, identifier: Option<&str>) -> Self {
+        if let Some(shared) = Rc::get_mut(&mut self.0) {
+            shared.program = identifier.map(key_hash);
+        }
+        self
+    }
+
+    /// Returns a number that no other build has. If the build is unknown, each call gives a new one.
+    pub(super) fn program(&self) -> u64 {
+        self.0.program.unwrap_or_else(random)
     }
 
     /// Reports the progress of a load or a spill until the result is dropped.

@@ -50,8 +50,8 @@ impl Drop for Listening {
     }
 }
 
-/// Returns the listener of this thread, for other threads that work for it.
-pub(super) fn listener() -> Option<Listener> {
+/// Returns the listener of this thread, for work that other threads do for it, or that is left for later.
+pub(crate) fn listener() -> Option<Listener> {
     LISTENER.with_borrow(Clone::clone)
 }
 

@@ -15,8 +15,7 @@ pub use share::SavedGroups;
 pub(super) use types::PresentState;
 
 use super::barrier::CheckpointId;
-use super::entry_type::EntryType;
-use super::handover::{change_names, earlier, is_change};
+use super::handover::is_change;
 use super::identity::{Identity, TIME_TO_LIVE};
 use super::incremental::{FilesOrigin, RestoredFiles};
 use super::parameters::SavedParameters;
@@ -229,28 +228,6 @@ impl<'a> RestoredOperator<'a> {
     /// Returns the value type that a state was saved with.
     pub(super) fn value_type(&self, name: &str) -> Option<&'a str> {
         self.states(name).into_iter().next().map(|state| state.value_type.as_str())
-    }
-
-    /// Returns the type that a state was saved with, unless it is empty.
-    pub(super) fn type_of_entries(&self, name: &str) -> Option<EntryType> {
-        self.images.iter().find_map(|image| {
-            let state = image.states.iter().find(|state| state.name == name)?;
-            let is_empty = match &state.data {
-                StateData::Files(files) => files.index.groups.is_none(),
-                data => data.bytes() == 0,
-            };
-            EntryType::candidates(image, state)
-                .pop()
-                .filter(|_| !is_empty || self.has_changed_entries(name))
-        })
-    }
-
-    fn has_changed_entries(&self, name: &str) -> bool {
-        let layers = std::iter::successors(Some(name.to_owned()), |layer| Some(earlier(layer)));
-        layers.take_while(|layer| self.has_changes(layer)).any(|layer| {
-            let [changed, _] = change_names(&layer);
-            self.states(&changed).iter().any(|state| state.data.bytes() > 0)
-        })
     }
 
     /// Returns the keys that the subtask owns now.

@@ -400,10 +400,10 @@ impl<'a> StateVisitor<'a> {
         matches!(&self.0, Mode::Load(from) if from.value_type(name).is_some())
     }
 
-    /// Returns the saved type of a state that is being loaded, unless it is empty.
-    pub(crate) fn type_of_saved_entries(&self, name: &str) -> Option<EntryType> {
+    /// Returns a number for the build of the running program, if state is being loaded.
+    pub(crate) fn loading_program(&self) -> Option<u64> {
         match &self.0 {
-            Mode::Load(from) => from.type_of_entries(name),
+            Mode::Load(from) => Some(from.participant.program()),
             _ => None,
         }
     }

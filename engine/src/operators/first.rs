@@ -7,10 +7,10 @@ use crate::error::Result;
 use crate::exchange::Keyed;
 use crate::operator::{Operator, Progress};
 use crate::stage::Collector;
+use crate::state::{ChunkedList, Position};
 use crate::time::Timestamp;
 use crate::window::LateRecords;
 use serde::{Deserialize, Serialize};
-use std::collections::VecDeque;
 
 /// Emits a record at once, unless an emitted one of its key is less than an interval away.
 pub struct FirstWithin<K, T> {
@@ -22,7 +22,7 @@ pub struct FirstWithin<K, T> {
 /// behind, so most keys allocate nothing.
 #[derive(Default, Serialize, Deserialize)]
 struct Emitted {
-    earlier: VecDeque<Timestamp>,
+    earlier: ChunkedList<Timestamp>,
     last: Option<Timestamp>,
 }
 
@@ -51,7 +51,9 @@ impl Emitted {
 
     fn forget(&mut self, watermark: Timestamp, interval: i64) {
         let is_over = |time: &Timestamp| reach(*time, interval) <= watermark;
-        self.earlier.drain(..self.earlier.partition_point(is_over));
+        while self.earlier.get(Position::FIRST).is_some_and(is_over) {
+            self.earlier.remove(Position::FIRST);
+        }
         self.last.take_if(|time| is_over(time));
     }
 }
@@ -62,7 +64,8 @@ impl Entry for Emitted {
 
     #[inline]
     fn due(&self, interval: i64) -> Option<Timestamp> {
-        self.earlier.front().or(self.last.as_ref()).map(|time| reach(*time, interval))
+        let first = self.earlier.get(Position::FIRST).or(self.last.as_ref());
+        first.map(|time| reach(*time, interval))
     }
 
     #[inline]

@@ -156,9 +156,9 @@ impl<G: Key, T: 'static, A: Retract<T, Out: Serialize>> Operator<Keyed<G, Change
     ) -> Result {
         let Keyed { hash, key, value: change } = record;
         let GroupAggregate { aggregator, tails, .. } = self;
-        let result = |group: &Group<A::Running>, tails: &mut Tails| {
+        let result = |group: &mut Group<A::Running>, tails: &mut Tails| {
             (group.rows > 0)
-                .then(|| aggregator.current_paged(&group.acc, &change.key, tails))
+                .then(|| aggregator.current_paged(&mut group.acc, &change.key, tails))
                 .transpose()
         };
         let group = self.groups.get_or_insert_with(hash, key, Group::default)?;

@@ -1,6 +1,7 @@
 //! State entries: the value, list or map of one key. Each element has its own age.
 
 use super::migration::StateFormat;
+use super::paged::{HashHead, Hashed, Page};
 use super::ttl::Lifetime;
 use crate::checkpoint::{Entries, Key, StateValue, stored_name};
 use crate::error::Result;
@@ -131,7 +132,7 @@ impl<V: StateValue, L: Lifetime> StateEntry for ListEntry<V, L> {
 }
 
 /// The entry of a map state.
-pub(super) struct MapEntry<UK, V: StateValue, L: Lifetime>(HashTable<(UK, L::Kept<V>)>);
+pub(super) struct MapEntry<UK, V: StateValue, L: Lifetime>(HashTable<(UK, ValueEntry<V, L>)>);
 
 impl<UK, V: StateValue, L: Lifetime> Default for MapEntry<UK, V, L> {
     fn default() -> Self {
@@ -141,17 +142,50 @@ impl<UK, V: StateValue, L: Lifetime> Default for MapEntry<UK, V, L> {
 
 impl<UK: Hash + Eq, V: StateValue, L: Lifetime> MapEntry<UK, V, L> {
     #[inline]
-    pub fn get(&self, entry: &UK) -> Option<&L::Kept<V>> {
+    pub fn get(&self, entry: &UK) -> Option<&ValueEntry<V, L>> {
         self.0.find(key_hash(entry), |(k, _)| k == entry).map(|(_, kept)| kept)
     }
 
+    pub fn iter(&self) -> impl Iterator<Item = (&UK, &ValueEntry<V, L>)> {
+        self.0.iter().map(|(k, kept)| (k, kept))
+    }
+
+    pub fn retain(&mut self, mut keep: impl FnMut(&UK, &mut ValueEntry<V, L>) -> bool) {
+        self.0.retain(|(k, kept)| keep(k, kept));
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl<UK: Hash + Eq, V: StateValue, L: Lifetime> HashHead<UK, ValueEntry<V, L>>
+    for MapEntry<UK, V, L>
+{
     #[inline]
-    pub fn get_mut(&mut self, entry: &UK) -> Option<&mut L::Kept<V>> {
+    fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    #[inline]
+    fn get_mut(&mut self, entry: &UK) -> Option<&mut ValueEntry<V, L>> {
         self.0.find_mut(key_hash(entry), |(k, _)| k == entry).map(|(_, kept)| kept)
     }
 
     #[inline]
-    pub fn insert(&mut self, entry: UK, kept: L::Kept<V>) -> Option<L::Kept<V>> {
+    fn get_or_insert_with(
+        &mut self,
+        entry: UK,
+        make: impl FnOnce() -> ValueEntry<V, L>,
+    ) -> &mut ValueEntry<V, L> {
+        match self.0.entry(key_hash(&entry), |(k, _)| *k == entry, |(k, _)| key_hash(k)) {
+            Entry::Occupied(old) => &mut old.into_mut().1,
+            Entry::Vacant(vacant) => &mut vacant.insert((entry, make())).into_mut().1,
+        }
+    }
+
+    #[inline]
+    fn insert(&mut self, entry: UK, kept: ValueEntry<V, L>) -> Option<ValueEntry<V, L>> {
         match self.0.entry(key_hash(&entry), |(k, _)| *k == entry, |(k, _)| key_hash(k)) {
             Entry::Occupied(mut old) => Some(std::mem::replace(&mut old.get_mut().1, kept)),
             Entry::Vacant(vacant) => {
@@ -161,43 +195,18 @@ impl<UK: Hash + Eq, V: StateValue, L: Lifetime> MapEntry<UK, V, L> {
         }
     }
 
-    #[inline]
-    pub fn get_or_insert_with(
-        &mut self,
-        entry: UK,
-        make: impl FnOnce() -> L::Kept<V>,
-    ) -> &mut L::Kept<V> {
-        match self.0.entry(key_hash(&entry), |(k, _)| *k == entry, |(k, _)| key_hash(k)) {
-            Entry::Occupied(old) => &mut old.into_mut().1,
-            Entry::Vacant(vacant) => &mut vacant.insert((entry, make())).into_mut().1,
-        }
-    }
-
-    pub fn remove(&mut self, entry: &UK) -> Option<L::Kept<V>> {
+    fn remove(&mut self, entry: &UK) -> Option<ValueEntry<V, L>> {
         let found = self.0.find_entry(key_hash(entry), |(k, _)| k == entry).ok()?;
         let ((_, kept), _) = found.remove();
         Some(kept)
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (&UK, &L::Kept<V>)> {
-        self.0.iter().map(|(k, kept)| (k, kept))
-    }
-
-    pub fn retain(&mut self, mut keep: impl FnMut(&UK, &mut L::Kept<V>) -> bool) {
-        self.0.retain(|(k, kept)| keep(k, kept));
-    }
-
-    pub fn into_entries(self) -> impl Iterator<Item = (UK, L::Kept<V>)> {
+    fn into_entries(self) -> impl Iterator<Item = (UK, ValueEntry<V, L>)> {
         self.0.into_iter()
     }
 
-    pub fn len(&self) -> usize {
-        self.0.len()
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
+    // One of the two stays, as in a map that is loaded whole.
+    fn merge(_: &mut ValueEntry<V, L>, _: ValueEntry<V, L>) {}
 }
 
 impl<UK: Key, V: StateValue, L: Lifetime> Serialize for MapEntry<UK, V, L> {
@@ -242,13 +251,13 @@ impl<UK: Key, V: StateValue, L: Lifetime> StateEntry for MapEntry<UK, V, L> {
     }
 
     fn has_expired(&self, life: &L, mut slots: Range<usize>) -> bool {
-        slots.any(|slot| self.0.get_bucket(slot).is_some_and(|(_, kept)| life.live(kept).is_none()))
+        slots.any(|slot| self.0.get_bucket(slot).is_some_and(|(_, kept)| kept.is_spent(life)))
     }
 
     fn remove_expired(&mut self, life: &L, slots: Range<usize>) {
         for slot in slots {
             if let Ok(entry) = self.0.get_bucket_entry(slot)
-                && life.live(&entry.get().1).is_none()
+                && entry.get().1.is_spent(life)
             {
                 entry.remove();
             }
@@ -262,11 +271,60 @@ impl<UK: Key, V: StateValue, L: Lifetime> StateEntry for MapEntry<UK, V, L> {
     fn read(entries: &mut Entries<'_>, format: &StateFormat<V>, life: &L) -> Result<Option<Self>> {
         let mut map = MapEntry::default();
         for _ in 0..entries.read::<u64>()? {
-            let entry = entries.read::<UK>()?;
-            if let Some((since, value)) = format.element(entries)? {
-                map.insert(entry, life.keep(value, since));
+            if let Some((entry, kept)) = read_item(entries, format, life)? {
+                map.insert(entry, kept);
             }
         }
         Ok(Some(map).filter(|map| !map.is_spent(life)))
+    }
+}
+
+/// Reads a key of a map, and its value in another format. `None` if that has expired.
+fn read_item<UK: Key, V: StateValue, L: Lifetime>(
+    entries: &mut Entries<'_>,
+    format: &StateFormat<V>,
+    life: &L,
+) -> Result<Option<(UK, ValueEntry<V, L>)>> {
+    let entry = entries.read()?;
+    Ok(ValueEntry::read(entries, format, life)?.map(|kept| (entry, kept)))
+}
+
+/// A page of a large map.
+type MapPage<UK, V, L> = Page<Hashed, (UK, ValueEntry<V, L>)>;
+
+impl<UK: Key, V: StateValue, L: Lifetime> MapPage<UK, V, L> {
+    /// Returns the places of its expired entries.
+    pub fn expired(&self, life: &L) -> impl Iterator<Item = Hashed> {
+        let items = if let Page::Leaf(items) = self { &items[..] } else { &[] };
+        items.iter().filter(|(_, (_, kept))| kept.is_spent(life)).map(|(place, _)| *place)
+    }
+}
+
+impl<UK: Key, V: StateValue, L: Lifetime> StateEntry for MapPage<UK, V, L> {
+    type Element = V;
+    type Life = L;
+    const PRUNED_BY_CHANGES: bool = false;
+
+    fn name(element: &str) -> String {
+        format!("page of a {}", MapEntry::<UK, V, L>::name(element))
+    }
+
+    fn slots(&self, _: &L) -> usize {
+        1
+    }
+
+    fn has_expired(&self, life: &L, _: Range<usize>) -> bool {
+        self.expired(life).next().is_some()
+    }
+
+    // Nothing to do: the pages above count its entries, so those leave through their tree.
+    fn remove_expired(&mut self, _: &L, _: Range<usize>) {}
+
+    fn is_spent(&self, _: &L) -> bool {
+        false
+    }
+
+    fn read(entries: &mut Entries<'_>, format: &StateFormat<V>, life: &L) -> Result<Option<Self>> {
+        Page::read_converted(entries, |entries| read_item(entries, format, life)).map(Some)
     }
 }

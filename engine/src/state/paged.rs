@@ -7,9 +7,11 @@
 //! no link. A head may be longer, as after a restore from a version without pages; it is cut when it is next used.
 
 mod cursor;
+mod hashed;
 mod list;
 mod map;
 mod page;
+mod repair;
 #[cfg(test)]
 mod tests;
 mod timeline;
@@ -17,10 +19,11 @@ mod tree;
 mod whole;
 
 pub use cursor::Cursor;
+pub(crate) use hashed::{HashHead, Hashed, HashedMap, HashedPages};
 pub use list::{ListOrder, MAX_SCANNED_ITEMS, PagedList, Place, TailIndex};
-pub use map::PagedMap;
-pub(crate) use map::SORT_AGAIN;
+pub use map::{Edit, PagedMap};
+pub(super) use page::{Page, PageId};
 pub use timeline::{ByTime, Timeline, TimelinePages, TimelineTail};
-pub(crate) use tree::{LIMITS, owner_of, owner_of_tails};
-pub use tree::{Limits, Pages, Tree};
+pub(crate) use tree::{LIMITS, owner_of_tails};
+pub use tree::{Limits, Pages, Tree, owner_of};
 pub(crate) use whole::Tails;

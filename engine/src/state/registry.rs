@@ -165,11 +165,17 @@ impl<K: Key> KeyedStates<K> {
         life: C::Life,
     ) -> Result<Rc<Table<K, C>>> {
         let table = Rc::new(Table::new(kind, name, life));
-        self.declared.enter(table.clone())?;
-        if <C::Life as Lifetime>::EXPIRES {
-            self.expiring.push(table.clone());
-        }
+        self.enter::<C::Life>(table.clone())?;
         Ok(table)
+    }
+
+    /// Adds a state whose elements have the lifetime `L`.
+    pub(super) fn enter<L: Lifetime>(&mut self, table: Rc<dyn StateTable>) -> Result {
+        self.declared.enter(table.clone())?;
+        if L::EXPIRES {
+            self.expiring.push(table);
+        }
+        Ok(())
     }
 
     /// Adds the operator's clock to a time to live.
@@ -201,11 +207,9 @@ impl<K: Key> KeyedStates<K> {
     }
 }
 
-/// A key to test state with.
-#[cfg(test)]
+/// A key without a record, as in a restore or a test.
 pub(super) struct At<K>(K, u64);
 
-#[cfg(test)]
 impl<K: std::hash::Hash> At<K> {
     pub(super) fn new(key: K) -> Self {
         let hash = crate::hash::key_hash(&key);
@@ -213,7 +217,6 @@ impl<K: std::hash::Hash> At<K> {
     }
 }
 
-#[cfg(test)]
 impl<K> KeyScope<K> for At<K> {
     fn key(&self) -> &K {
         &self.0

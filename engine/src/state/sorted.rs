@@ -2,7 +2,7 @@
 
 use super::BackedTable;
 use super::migration::Migrations;
-use super::paged::{LIMITS, PagedMap, Pages, SORT_AGAIN};
+use super::paged::{Edit, LIMITS, PagedMap, Pages};
 use super::registry::{KeyScope, KeyedStates, StateTable};
 use super::store::{nested_access, unwrap_or_unwind};
 use crate::checkpoint::{Key, StateValue, StateVisitor};
@@ -42,10 +42,53 @@ impl<K: Key> KeyedStates<K> {
         &mut self,
         name: &str,
     ) -> Result<SortedState<K, S, V>> {
-        let maps = Maps { heads: BackedTable::default(), tails: Pages::of(name, LIMITS) };
+        let tails = Pages::of(name, LIMITS).sorted_by::<S>();
+        let maps = Maps { heads: BackedTable::default(), tails };
         let table = Rc::new(Table { name: name.to_owned(), maps: maps.into() });
         self.declared.enter(table.clone())?;
         Ok(SortedState(table))
+    }
+}
+
+impl<K: Key, S: StateValue + Clone + Ord, V: StateValue> Maps<K, S, V> {
+    fn read<R>(
+        &mut self,
+        cx: &impl KeyScope<K>,
+        look: impl FnOnce(Map<'_, K, S, V>) -> Result<R>,
+    ) -> Result<R> {
+        let empty = BTreeMap::new();
+        let head = self.heads.get(cx.hash(), cx.key())?.unwrap_or(&empty);
+        let mut map = PagedMap::new(head, self.tails.tree(cx.key(), &[]));
+        if !map.has_other_order()? {
+            return look(map);
+        }
+
+        self.change(cx, |_| Ok(()))?;
+        self.read(cx, look)
+    }
+
+    fn change<R>(
+        &mut self,
+        cx: &impl KeyScope<K>,
+        change: impl FnOnce(MapMut<'_, K, S, V>) -> Result<R>,
+    ) -> Result<R> {
+        let (hash, key) = (cx.hash(), cx.key());
+        let head = match self.heads.get_mut(hash, key)? {
+            Some(head) => head,
+            None => self.heads.insert_new(hash, key.clone(), BTreeMap::new())?,
+        };
+
+        let mut map = PagedMap::new(&mut *head, self.tails.tree(key, &[]));
+        if map.has_other_order()? {
+            // Of entries that are equal now, one stays, as in a map that is loaded whole.
+            map.repair(|_, _| {})?;
+        }
+
+        let result = change(map)?;
+        if head.is_empty() {
+            self.heads.remove(hash, key)?;
+        }
+        Ok(result)
     }
 }
 
@@ -59,10 +102,7 @@ impl<K: Key, S: StateValue + Clone + Ord, V: StateValue> SortedState<K, S, V> {
         cx: &impl KeyScope<K>,
         look: impl FnOnce(Map<'_, K, S, V>) -> Result<R>,
     ) -> R {
-        let Maps { heads, tails } = &mut *self.maps();
-        let empty = BTreeMap::new();
-        let head = unwrap_or_unwind(heads.get(cx.hash(), cx.key())).unwrap_or(&empty);
-        unwrap_or_unwind(look(PagedMap::new(head, tails.tree(cx.key(), &[]))))
+        unwrap_or_unwind(self.maps().read(cx, look))
     }
 
     fn change<R>(
@@ -70,18 +110,7 @@ impl<K: Key, S: StateValue + Clone + Ord, V: StateValue> SortedState<K, S, V> {
         cx: &impl KeyScope<K>,
         change: impl FnOnce(MapMut<'_, K, S, V>) -> Result<R>,
     ) -> R {
-        let (hash, key) = (cx.hash(), cx.key());
-        let Maps { heads, tails } = &mut *self.maps();
-        let head = match unwrap_or_unwind(heads.get_mut(hash, key)) {
-            Some(head) => head,
-            None => unwrap_or_unwind(heads.insert_new(hash, key.clone(), BTreeMap::new())),
-        };
-
-        let result = unwrap_or_unwind(change(PagedMap::new(head, tails.tree(key, &[]))));
-        if head.is_empty() {
-            unwrap_or_unwind(heads.remove(hash, key));
-        }
-        result
+        unwrap_or_unwind(self.maps().change(cx, change))
     }
 
     /// Returns a copy of an entry's value in the current key's map.
@@ -119,9 +148,11 @@ impl<K: Key, S: StateValue + Clone + Ord, V: StateValue> SortedState<K, S, V> {
 
     /// Sets an entry of the current key's map, and returns its previous value.
     pub fn insert(&self, cx: &impl KeyScope<K>, entry: S, value: V) -> Option<V> {
-        self.change(cx, |mut map| match map.get_mut(&entry)? {
-            Some(known) => Ok(Some(std::mem::replace(known, value))),
-            None => map.insert_new(entry, value).map(|()| None),
+        self.change(cx, |mut map| {
+            map.edit(entry, |found| match found {
+                Some(known) => (Edit::Keep, Some(std::mem::replace(known, value))),
+                None => (Edit::Insert(value), None),
+            })
         })
     }
 
@@ -131,16 +162,7 @@ impl<K: Key, S: StateValue + Clone + Ord, V: StateValue> SortedState<K, S, V> {
     where
         V: Default,
     {
-        self.change(cx, |mut map| {
-            if let Some(known) = map.get_mut(&entry)? {
-                return Ok(change(known));
-            }
-
-            let mut value = V::default();
-            let result = change(&mut value);
-            map.insert_new(entry, value)?;
-            Ok(result)
-        })
+        self.change(cx, |mut map| map.update(entry, change))
     }
 
     /// Removes an entry of the current key's map, and returns its value.
@@ -251,14 +273,6 @@ impl<K: Key, S: StateValue + Clone + Ord, V: StateValue> StateTable for Table<K,
         }
 
         let Maps { heads, tails } = &mut *self.maps.borrow_mut();
-        if tails.has_other_sorting(visitor) {
-            return Err(Error::user(format_args!(
-                "could not restore the sorted state '{}': the type that sorts it has changed, and its large maps are stored in the old \
-                 order; {SORT_AGAIN}",
-                self.name
-            )));
-        }
-
         visitor.keyed(&self.name, heads)?;
         tails.state::<BTreeMap<S, V>>(true, visitor)
     }

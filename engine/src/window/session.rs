@@ -9,7 +9,7 @@
 
 use super::assigner::WindowAssigner;
 use super::deadlines::{Deadline, DeadlineQueue};
-use super::session_list::{KeySessions, LiveSession, SessionAction};
+use super::session_list::{Inserted, KeySessions, LiveSession, SessionAction};
 use super::session_spec::{FixedGap, Session, SessionGap};
 use super::{LateRecords, TimeKind, TimeWindow, Windowed};
 use crate::aggregator::Aggregator;
@@ -25,7 +25,7 @@ use crate::hash::key_hash;
 use crate::operator::{Operator, Progress};
 use crate::side::SideOutput;
 use crate::stage::{Collector, EmitBudget};
-use crate::state::BackedTable;
+use crate::state::{BackedTable, Position};
 use crate::time::{Timestamp, millis};
 use std::collections::binary_heap::PeekMut;
 use std::marker::PhantomData;
@@ -123,8 +123,8 @@ where
 
         // `KeySessions::insert` consumes the list, so it leaves the table meanwhile.
         let known = self.sessions.remove(hash, &key)?;
-        let alone = known.as_ref().is_none_or(|known| known.stands_alone(window, gone));
-        if alone && window.max_timestamp().0 <= gone {
+        let is_over = window.max_timestamp().0 <= gone;
+        if is_over && known.as_ref().is_none_or(|known| known.stands_alone(window, gone)) {
             if let Some(known) = known {
                 self.sessions.set(hash, key, known)?;
             }
@@ -132,26 +132,28 @@ where
             return Ok(());
         }
 
-        let (known, index) = match known {
-            None => (KeySessions::new(LiveSession::new(window, aggregator.create())), 0),
+        let (known, inserted) = match known {
+            None => {
+                let only = LiveSession::new(window, aggregator.create());
+                (KeySessions::new(only), Inserted { at: Position::FIRST, swallowed: None })
+            }
             Some(known) => {
                 let merge = |into: &mut A::Acc, other: &A::Acc| aggregator.merge(into, other);
-                let make = || aggregator.create();
-                let (known, inserted) = known.insert(window, gone, make, merge);
-                self.live = self.live.saturating_sub(inserted.swallowed.unwrap_or(0));
-                (known, inserted.at)
+                known.insert(window, gone, || aggregator.create(), merge)
             }
         };
 
         // A session that grows keeps its deadline. `advance` moves it once it is due.
-        if alone {
+        if let Some(swallowed) = inserted.swallowed {
+            self.live = self.live.saturating_sub(swallowed);
+        } else {
             self.live += 1;
             self.due.push(window.end.0 - 1, hash, key.clone())?;
         }
 
         let emitted = {
             let known = self.sessions.insert_new(hash, key.clone(), known)?;
-            let session = known.at(index);
+            let session = known.at(inserted.at);
             aggregator.add(&mut session.acc, value);
             apply_action(session, self.fired_until, aggregator, hash, key, &mut self.due)?
         };
@@ -210,17 +212,16 @@ where
 
         let mut budget = EmitBudget::default();
         while let Some(mut entry) = self.due.first_until(now) {
-            let found = self
-                .sessions
-                .get_mut(entry.hash, &entry.key)?
-                .and_then(|sessions| sessions.find_due(entry.at).map(|index| (sessions, index)));
-            let Some((sessions, index)) = found else {
+            let found = self.sessions.get_mut(entry.hash, &entry.key)?.and_then(|sessions| {
+                sessions.find_due(entry.at).map(|position| (sessions, position))
+            });
+            let Some((sessions, position)) = found else {
                 // A session that has merged or got another deadline left this entry behind.
                 PeekMut::pop(entry);
                 continue;
             };
 
-            let session = sessions.at(index);
+            let session = sessions.at(position);
             let (next, fires) = session.comes_due(entry.at, self.lateness);
             let result = fires.then(|| {
                 let value = self.aggregator.result(&session.acc);
@@ -234,7 +235,7 @@ where
             } else {
                 let entry = PeekMut::pop(entry);
                 self.live -= 1;
-                if !sessions.remove(index) {
+                if !sessions.remove(position) {
                     self.sessions.remove(entry.hash, &entry.key)?;
                 }
             }
@@ -260,9 +261,9 @@ where
         let mut budget = EmitBudget::default();
         while let Some(Deadline { at, hash, key }) = self.due.pop_spilled(now)? {
             while let Some(sessions) = self.sessions.get_mut(hash, &key)?
-                && let Some(index) = sessions.find_due(at)
+                && let Some(position) = sessions.find_due(at)
             {
-                let session = sessions.at(index);
+                let session = sessions.at(position);
                 let (next, fires) = session.comes_due(at, self.lateness);
                 let result = fires.then(|| {
                     let value = self.aggregator.result(&session.acc);
@@ -274,7 +275,7 @@ where
                 } else {
                     // `live` only matters in memory. After a restore into the store, it starts at 0.
                     self.live = self.live.saturating_sub(1);
-                    if !sessions.remove(index) {
+                    if !sessions.remove(position) {
                         self.sessions.remove(hash, &key)?;
                     }
                 }

@@ -5,10 +5,9 @@
 //! nothing while it is empty.
 
 use super::{TimeWindow, Windowed};
+use crate::state::{ChunkedList, Position};
 use crate::time::Timestamp;
 use serde::{Deserialize, Deserializer, Serialize};
-use std::collections::VecDeque;
-use std::ops::Range;
 
 /// Session with its accumulator.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -112,12 +111,12 @@ impl<A> LiveSession<A> {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct KeySessions<A> {
     pub last: LiveSession<A>,
-    earlier: VecDeque<LiveSession<A>>,
+    earlier: ChunkedList<LiveSession<A>>,
 }
 
 impl<A> KeySessions<A> {
     pub fn new(session: LiveSession<A>) -> Self {
-        KeySessions { last: session, earlier: VecDeque::new() }
+        KeySessions { last: session, earlier: ChunkedList::default() }
     }
 
     /// Returns the newest session if `window` touches it and no other.
@@ -131,7 +130,7 @@ impl<A> KeySessions<A> {
     }
 
     /// Adds a window and merges all sessions that it touches. `make` creates the accumulator if the
-    /// session is new.
+    /// session is new. A window that touches none must end after `gone`.
     pub fn insert(
         self,
         window: TimeWindow,
@@ -142,20 +141,21 @@ impl<A> KeySessions<A> {
         let mut list = self.earlier;
         list.push_back(self.last);
 
-        let touched = touching(&list, window, gone);
-        let inserted = if touched.is_empty() {
-            // Removed sessions may still be in the list, so the end decides.
-            let at = list.partition_point(|session| session.end <= window.end.0);
-            list.insert(at, LiveSession::new(window, make()));
-            Inserted { at, swallowed: None }
-        } else {
-            let at = touched.start;
-            list[at].extend(window);
-            for _ in 1..touched.len() {
-                let next = list.remove(at + 1).expect("what is touched is in the list");
-                list[at].merge(&next, &merge);
+        let inserted = match first_touched(&list, window, gone) {
+            Ok(at) => {
+                let mut swallowed = 0;
+                while list.get(list.next(at)).is_some_and(|next| next.start <= window.end.0) {
+                    let next = list.remove(list.next(at)).expect("it was just seen");
+                    list.get_mut(at).expect("it is touched").merge(&next, &merge);
+                    swallowed += 1;
+                }
+                list.get_mut(at).expect("it is touched").extend(window);
+                Inserted { at, swallowed: Some(swallowed) }
             }
-            Inserted { at, swallowed: Some(touched.len() - 1) }
+            Err(at) => {
+                let at = list.insert(at, LiveSession::new(window, make()));
+                Inserted { at, swallowed: None }
+            }
         };
 
         let last = list.pop_back().expect("one was inserted");
@@ -166,20 +166,30 @@ impl<A> KeySessions<A> {
     pub fn stands_alone(&self, window: TimeWindow, gone: i64) -> bool {
         let last = &self.last;
         let apart = last.end <= gone || window.start.0 > last.end || last.start > window.end.0;
-        apart && touching(&self.earlier, window, gone).is_empty()
+        apart && first_touched(&self.earlier, window, gone).is_err()
     }
 
-    /// Returns the session at an index.
-    pub fn at(&mut self, at: usize) -> &mut LiveSession<A> {
+    /// Returns the session at a position. The newest one is at the end of the others.
+    pub fn at(&mut self, at: Position) -> &mut LiveSession<A> {
         self.earlier.get_mut(at).unwrap_or(&mut self.last)
     }
 
-    /// Returns the index of the session with this deadline.
-    pub fn find_due(&self, due: i64) -> Option<usize> {
-        // The deadline of a session that has merged is not found, and a busy key may have many later ones.
-        self.iter()
-            .take_while(|session| session.start <= due.saturating_add(1))
-            .position(|session| session.due == due)
+    /// Returns the position of the session with this deadline.
+    pub fn find_due(&self, due: i64) -> Option<Position> {
+        let mut at = Position::FIRST;
+        while let Some(session) = self.earlier.get(at) {
+            // The deadline of a session that has merged is not found, and a busy key may have many later ones.
+            if session.start > due.saturating_add(1) {
+                return None;
+            }
+            if session.due == due {
+                return Some(at);
+            }
+            at = self.earlier.next(at);
+        }
+
+        let last = &self.last;
+        (last.start <= due.saturating_add(1) && last.due == due).then_some(at)
     }
 
     /// Returns all sessions in order.
@@ -189,9 +199,8 @@ impl<A> KeySessions<A> {
 
     /// Removes a session. Returns `false` if it is the only one; then the caller must drop the
     /// whole list.
-    pub fn remove(&mut self, at: usize) -> bool {
-        if at < self.earlier.len() {
-            self.earlier.remove(at);
+    pub fn remove(&mut self, at: Position) -> bool {
+        if self.earlier.remove(at).is_some() {
             return true;
         }
 
@@ -205,19 +214,24 @@ impl<A> KeySessions<A> {
     }
 }
 
-/// Outcome of [`KeySessions::insert`]: the session's index.
+/// Outcome of [`KeySessions::insert`]: the session's position.
 #[derive(Debug)]
 pub(super) struct Inserted {
-    pub at: usize,
+    pub at: Position,
     /// Number of other sessions that were merged into it; `None` if the session is new.
     pub swallowed: Option<usize>,
 }
 
-/// Returns the indexes of the sessions that the window touches, without removed ones.
-fn touching<A>(list: &VecDeque<LiveSession<A>>, window: TimeWindow, gone: i64) -> Range<usize> {
+/// Returns the position of the first session that the window touches, or else the place of a new one. Removed sessions
+/// don't count.
+fn first_touched<A>(
+    list: &ChunkedList<LiveSession<A>>,
+    window: TimeWindow,
+    gone: i64,
+) -> Result<Position, Position> {
     let first = list.partition_point(|session| session.end < window.start.0 || session.end <= gone);
-    let touched = list.range(first..).take_while(|session| session.start <= window.end.0).count();
-    first..first + touched
+    let touches = list.get(first).is_some_and(|session| session.start <= window.end.0);
+    if touches { Ok(first) } else { Err(first) }
 }
 
 #[cfg(test)]
@@ -255,8 +269,8 @@ mod tests {
     fn the_last_session_is_left_for_the_caller_to_remove() {
         let mut sessions = KeySessions::new(LiveSession::new(window(0, 5), ()));
         sessions = sessions.insert(window(10, 15), 0, || (), |_, _| ()).0;
-        assert!(sessions.remove(1));
+        assert!(sessions.remove(sessions.find_due(14).unwrap()));
         assert_eq!(sessions.last.start, 0);
-        assert!(!sessions.remove(0));
+        assert!(!sessions.remove(Position::FIRST));
     }
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use tidegate::Result;
-use tidegate_engine::state::paged::{PagedMap, Tree};
+use tidegate_engine::state::paged::{Edit, PagedMap, Tree};
 
 /// The state of one aggregate for one group.
 #[derive(Clone, Serialize, Deserialize)]
@@ -162,18 +162,17 @@ impl Call {
             return Ok(());
         };
 
-        match counts.get_mut(value)? {
-            None if weight < 0 => return Ok(()),
-            None => counts.insert_new(value.clone(), weight)?,
-            Some(count) if *count + weight <= 0 => _ = counts.remove(value)?,
+        let has_come_or_gone = counts.edit(value.clone(), |found| match found {
+            None if weight < 0 => (Edit::Keep, false),
+            None => (Edit::Insert(weight), true),
+            Some(count) if *count + weight <= 0 => (Edit::Remove, true),
             Some(count) => {
                 *count += weight;
-                return Ok(());
+                (Edit::Keep, false)
             }
-        }
+        })?;
 
-        // The value has come or gone.
-        if let Accumulator::Distinct(distinct) = accumulator {
+        if has_come_or_gone && let Accumulator::Distinct(distinct) = accumulator {
             self.add(&mut distinct.1, value, weight);
         }
         Ok(())

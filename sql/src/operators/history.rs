@@ -122,11 +122,13 @@ impl History {
         row: Row,
     ) -> Result {
         let mut waiting = PagedMap::new(&mut self.waiting, tails.waiting.tree(key, WAITING));
-        match waiting.get_mut(&time)? {
-            Some(rows) => rows.push(row),
-            None => waiting.insert_new(time, vec![row])?,
-        }
-        Ok(())
+        waiting.update(time, |rows| {
+            // Most times never get a second row.
+            if rows.is_empty() {
+                rows.reserve_exact(1);
+            }
+            rows.push(row);
+        })
     }
 
     pub fn take_waiting(

@@ -110,6 +110,10 @@ impl ListOrder<Stored> for ByTime {
     }
 }
 
+fn has_rows(entry: &Timed<Sides>, side: Side) -> bool {
+    entry.content.as_ref().is_some_and(|sides| !sides[side].is_empty())
+}
+
 /// Returns the number of rows at the start whose times meet a condition.
 fn count_while(rows: &mut Rows<'_>, condition: impl Fn(Timestamp) -> bool) -> Result<usize> {
     rows.partition_point(|time| condition(Timestamp(time.int())))
@@ -134,6 +138,7 @@ pub struct Overflow {
 }
 
 impl Join {
+    #[inline(always)]
     fn rows<'a>(
         &'a self,
         side: Side,
@@ -304,7 +309,10 @@ impl Join {
         others: &mut Rows<'_>,
         context: &mut Context,
     ) -> Result {
-        let mut pairs = self.meet_next(matching, others, context)?;
+        let mut pairs = Vec::new();
+        if !matching.partners.is_empty() {
+            pairs = self.meet_next(matching, others, context)?;
+        }
         while !matching.partners.is_empty() && pairs.len().max(context.results.len()) < ROWS_AT_ONCE
         {
             pairs.extend(self.meet_next(matching, others, context)?);
@@ -385,8 +393,11 @@ impl Logic for Join {
         }
 
         let pages = &mut overflow.pages;
-        let partners =
-            self.partners(&mut self.rows(side.other(), key, entry, pages)?, side, context.time)?;
+        let partners = if has_rows(entry, side.other()) {
+            self.partners(&mut self.rows(side.other(), key, entry, pages)?, side, context.time)?
+        } else {
+            0..0
+        };
         let old = match &change.before {
             Some(row) => {
                 self.remove(&mut self.rows(side, key, entry, pages)?, side, row, context)?
@@ -435,6 +446,10 @@ impl Logic for Join {
         context: &mut Context,
     ) -> Result {
         for side in Side::BOTH {
+            if !has_rows(entry, side) {
+                continue;
+            }
+
             let mut rows = self.rows(side, key, entry, &mut overflow.pages)?;
             for _ in 0..ROWS_AT_ONCE {
                 let is_over = |row: &Stored| {

@@ -163,8 +163,9 @@ impl Value {
     }
 }
 
-impl Ord for Value {
-    fn cmp(&self, other: &Self) -> Ordering {
+impl Value {
+    #[inline(never)]
+    fn compare_any(&self, other: &Self) -> Ordering {
         use Value::{Bool, Bytes, Decimal, Float, Int, List, Micros, Text, Time};
 
         match (self, other) {
@@ -181,7 +182,19 @@ impl Ord for Value {
     }
 }
 
+impl Ord for Value {
+    /// A search of sorted state compares dozens of values, so integers need no call.
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        match (self, other) {
+            (Value::Int(one), Value::Int(other)) => one.cmp(other),
+            _ => self.compare_any(other),
+        }
+    }
+}
+
 impl PartialOrd for Value {
+    #[inline]
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }

@@ -1,13 +1,13 @@
 //! Opens the stores of a subtask for the engine.
 
-use super::database::Database;
 use super::database::backend::Backend;
-use super::shards::Shards;
+use super::lazy::LazyStore;
 use super::store::RocksStore;
 use std::sync::Arc;
 use tidegate_engine::checkpoint::Notice;
 use tidegate_engine::checkpoint::backing_store::{BackingStore, BackingStoreFactory, StateMemory};
 use tidegate_engine::error::Result;
+use tidegate_engine::state::paged::owner_of;
 
 /// Opens a RocksDB database for each state of one subtask.
 pub struct RocksStoreFactory {
@@ -22,12 +22,11 @@ impl RocksStoreFactory {
 
 impl BackingStoreFactory for RocksStoreFactory {
     fn open(&self, uid: &str, state: &str, max_parallelism: u32) -> Result<Box<dyn BackingStore>> {
-        let path = self.backend.fresh_folder("database")?;
-        let state = format!("{uid}/{state}");
-        let database = Database::open(self.backend.clone(), path, &state, false)?;
-        let layout = database.layout(max_parallelism)?;
-        let shards = Shards::new(database, layout, 0..max_parallelism);
-        Ok(Box::new(RocksStore::new(shards)))
+        let name = format!("{uid}/{state}");
+        if owner_of(state).is_some() {
+            return Ok(Box::new(LazyStore::new(self.backend.clone(), name, max_parallelism)));
+        }
+        Ok(Box::new(RocksStore::open(&self.backend, &name, max_parallelism)?))
     }
 
     fn memory(&self) -> &StateMemory {

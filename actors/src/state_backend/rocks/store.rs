@@ -1,5 +1,7 @@
 //! The backing store of one state: its database, and what its access pattern puts in front of it.
 
+use super::database::Database;
+use super::database::backend::Backend;
 use super::export::ThreadExport;
 use super::import;
 use super::jobs::Jobs;
@@ -52,13 +54,18 @@ pub(super) struct RocksStore {
 }
 
 impl RocksStore {
-    pub fn new(shards: Arc<Shards>) -> Self {
-        RocksStore {
+    /// Opens a new database for the state with this name.
+    pub fn open(backend: &Arc<Backend>, state: &str, max_parallelism: u32) -> Result<Self> {
+        let path = backend.fresh_folder("database")?;
+        let database = Database::open(backend.clone(), path, state, false)?;
+        let layout = database.layout(max_parallelism)?;
+
+        Ok(RocksStore {
             pattern: AccessPattern::Ranges,
             front: Front::Buffers,
             jobs: Jobs::default(),
-            shards,
-        }
+            shards: Shards::new(database, layout, 0..max_parallelism),
+        })
     }
 }
 

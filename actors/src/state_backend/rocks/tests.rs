@@ -323,3 +323,28 @@ fn backends_are_tracked_measured_and_cleaned_up() {
     let left = fs::read_dir(folder.path()).expect("lists").count();
     assert_eq!(left, 0, "nothing stays behind");
 }
+
+#[test]
+fn a_table_of_pages_has_no_database_until_it_has_an_entry() {
+    const PAGES: &str = "$pages of values";
+    let folder = tempfile::tempdir().expect("a folder");
+    let state = coordinator(folder.path(), 1 << 20);
+    let (_, spill) = state.create("tm-001", "job-123");
+
+    let mut table = Table::default();
+    let mut open =
+        |name: &str| Ok((GROUPS, spill.open("uid", name, GROUPS)?, spill.memory().claim()));
+    StateVisitor::spill(&mut open).keyed(PAGES, &mut table).expect("spills");
+
+    let has_files = |table: &mut Table| {
+        let mut builder = SnapshotBuilder::new(GROUPS).incremental(true);
+        StateVisitor::start_snapshot(&mut builder).keyed(PAGES, table).expect("starts");
+        StateVisitor::save(&mut builder, usize::MAX).keyed(PAGES, table).expect("saves");
+        matches!(builder.into_states()[0].data, StateData::Files(_))
+    };
+    assert_eq!((has_files(&mut table), spill.backend.databases().len()), (false, 0));
+
+    table.set(key_hash(&1_u64), 1, (2, "three".to_owned())).expect("sets");
+    assert_eq!((has_files(&mut table), spill.backend.databases().len()), (true, 1));
+    assert_eq!(all(&mut table).len(), 1);
+}

@@ -1,7 +1,7 @@
 //! The best of rows that come and go.
 
 use super::Top;
-use crate::aggregator::{Retract, Tails, is_less};
+use crate::aggregator::{Retract, Tails};
 use crate::checkpoint::{Key, StateValue, canonical};
 use crate::error::Result;
 use crate::state::paged::{ListOrder, MAX_SCANNED_ITEMS, PagedList, Place, Tree};
@@ -23,9 +23,7 @@ impl<T: StateValue + Clone, S: PartialOrd + 'static, F: Fn(&T) -> S> ListOrder<T
     }
 
     fn compare(&self, one: &T, other: &T) -> Ordering {
-        let [score, other_score] = [one, other].map(&self.score);
-        let by_score = is_less(&score, &other_score).cmp(&is_less(&other_score, &score));
-        by_score.then_with(|| canonical::encode(one).ok().cmp(&canonical::encode(other).ok()))
+        self.compare_with(one, other, &(self.score)(other))
     }
 }
 
@@ -81,7 +79,7 @@ where
     }
 
     fn tails<G: Key>(&self, way: &[u32]) -> Tails {
-        Tails::new::<G, Place<T>, T>(way)
+        Tails::new::<G, Place<T>, T, ()>(way)
     }
 
     fn insert_paged<G: Key>(
@@ -124,7 +122,7 @@ where
 
     fn current_paged<G: Key>(
         &self,
-        first: &Vec<T>,
+        first: &mut Vec<T>,
         group: &G,
         tails: &mut Tails,
     ) -> Result<Vec<T>> {

@@ -79,17 +79,34 @@ fn a_large_group_notices_a_row_that_it_never_had() {
 }
 
 #[test]
-fn another_type_of_a_minimum_with_pages_is_refused() {
-    let mut harness = OperatorHarness::keyed(GroupAggregate::new(min(u8::clone)), |_| 0_u8);
-    (0..20).try_for_each(|row| harness.push(0, Change::upsert(0, row))).unwrap();
+fn a_minimum_with_pages_follows_another_order_of_its_type() {
+    #[derive(Clone, PartialEq, PartialOrd, Serialize, Deserialize)]
+    struct TensFirst {
+        tens: u8,
+        ones: u8,
+    }
 
-    let wider = GroupAggregate::new(min(|row: &u8| u16::from(*row)));
-    let error = Attempt::new()
-        .restored(vec![(0, harness.save().unwrap())])
-        .keyed(wider, |_| 0_u8)
-        .err()
-        .unwrap();
-    assert!(error.message().contains("old order"), "{error}");
+    #[derive(Clone, PartialEq, PartialOrd, Serialize, Deserialize)]
+    struct OnesFirst {
+        ones: u8,
+        tens: u8,
+    }
+
+    let old = GroupAggregate::new(min(|row: &u8| TensFirst { tens: row / 10, ones: row % 10 }));
+    let mut harness = OperatorHarness::keyed(old, |_| 0_u8);
+    (5..40).try_for_each(|row| harness.push(0, Change::upsert(0, row))).unwrap();
+
+    let new = GroupAggregate::new(min(|row: &u8| OnesFirst { tens: row / 10, ones: row % 10 }));
+    let mut harness =
+        Attempt::new().restored(vec![(0, harness.save().unwrap())]).keyed(new, |_| 0_u8).unwrap();
+    for row in [10, 20, 30] {
+        harness.push(0, Change { key: 0, before: Some(row), after: None }).unwrap();
+    }
+
+    let number = |least: Option<OnesFirst>| least.map_or(0, |least| 10 * least.tens + least.ones);
+    let changes =
+        harness.values().into_iter().map(|change| (number(change.before), number(change.after)));
+    assert_eq!(Vec::from_iter(changes), [(10, 20), (20, 30), (30, 11)]);
 }
 
 #[test]

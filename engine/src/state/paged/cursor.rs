@@ -73,7 +73,7 @@ impl<'a, K: Key, S: StateValue, V: StateValue> KeyPages<'a, K, S, V> {
         Ok(Child { page: number, len })
     }
 
-    fn remove(&mut self, number: u64) -> Result<Option<Page<S, V>>> {
+    pub fn remove(&mut self, number: u64) -> Result<Option<Page<S, V>>> {
         let hash = self.select(number);
         self.table.remove(hash, self.id)
     }
@@ -148,9 +148,14 @@ impl<'a, K: Key, S: StateValue + Clone, V: StateValue> Cursor<'a, K, S, V> {
         mut pages: KeyPages<'a, K, S, V>,
         name: &'a [u32],
         page_items: usize,
+        order: u64,
         trail: &'a mut Vec<(u64, usize)>,
     ) -> Result<Self> {
-        let header = pages.header(name)?;
+        let mut header = pages.header(name)?;
+        if header.root.len == 0 {
+            header.order = order;
+        }
+
         trail.clear();
         Ok(Cursor {
             pages,
@@ -224,10 +229,10 @@ impl<'a, K: Key, S: StateValue + Clone, V: StateValue> Cursor<'a, K, S, V> {
         })
     }
 
-    /// Returns the value here, which must exist.
-    pub(crate) fn value_mut(&mut self) -> Result<&mut V> {
+    /// Returns the item here, which must exist. Its place in the order must stay the same.
+    pub(super) fn item_mut(&mut self) -> Result<&mut (S, V)> {
         match self.pages.get_mut(self.page)? {
-            Page::Leaf(items) if self.offset < items.len() => Ok(&mut items[self.offset].1),
+            Page::Leaf(items) if self.offset < items.len() => Ok(&mut items[self.offset]),
             _ => Err(missing_page()),
         }
     }

@@ -204,6 +204,7 @@ impl<'a, K: Key, T: StateValue, O: ListOrder<T>, I: TailIndex<O::Rank, T>>
         while self.head.len() > kept
             && let Some(item) = self.head.pop_back()
         {
+            self.tail.report_progress(self.head.len());
             self.insert_into_tail(item, Ordering::Less)?;
         }
         self.head.shrink_to(2 * kept);
@@ -243,6 +244,7 @@ impl<'a, K: Key, T: StateValue, O: ListOrder<T>, I: TailIndex<O::Rank, T>>
     /// Tells an empty index about all items of the tail.
     pub fn build_index(&mut self) -> Result {
         for before in 0..self.tail_len {
+            self.tail.report_progress(before);
             let (place, item) = self.tail.item(before)?;
             self.index.add(place, item, before)?;
         }

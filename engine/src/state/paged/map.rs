@@ -3,13 +3,20 @@
 use super::cursor::Cursor;
 use super::tree::Tree;
 use crate::checkpoint::{Key, StateValue};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use std::collections::BTreeMap;
 use std::ops::Bound::{self, Unbounded};
 use std::ops::{Deref, RangeBounds};
 
-/// An import puts all entries into the head, which sorts them when it is loaded.
-pub(crate) const SORT_AGAIN: &str = "go back to that order, or sort it again with `tidegate state export` and `tidegate state import`";
+/// The effect of an [edit](PagedMap::edit) on its key.
+pub enum Edit<V> {
+    /// The key stays in the map, or out of it.
+    Keep,
+    /// The key leaves the map, which must have it.
+    Remove,
+    /// The key enters the map, which must lack it.
+    Insert(V),
+}
 
 /// The map of one key. `H` is a reference to its head.
 pub struct PagedMap<'a, K, S, V, H> {
@@ -21,9 +28,7 @@ impl<K: Key, S: StateValue + Clone + Ord, V: StateValue> Tree<'_, K, S, V> {
     /// Returns the position of a key, if the tree has it.
     pub fn find(&mut self, wanted: &S) -> Result<Option<Cursor<'_, K, S, V>>> {
         let mut cursor = self.seek(|known| known < wanted)?;
-        let is_found =
-            first_of(cursor.items()?)?.is_some_and(|(known, _)| known.cmp(wanted).is_eq());
-        Ok(is_found.then_some(cursor))
+        Ok(cursor.is_at(wanted)?.then_some(cursor))
     }
 
     /// Adds a key that the tree lacks.
@@ -32,14 +37,21 @@ impl<K: Key, S: StateValue + Clone + Ord, V: StateValue> Tree<'_, K, S, V> {
     }
 }
 
-/// Returns the first of some items. Fails if the next one shows that another program has sorted them differently.
-fn first_of<S: Ord, V>(items: &[(S, V)]) -> Result<Option<(&S, &V)>> {
-    match items {
-        [(first, _), (second, _), ..] if first >= second => Err(Error::user(format_args!(
-            "could not use a sorted state: it was saved in another order than its type has now; {SORT_AGAIN}"
-        ))),
-        _ => Ok(items.first().map(|(key, value)| (key, value))),
+impl<K: Key, S: StateValue + Clone + Ord, V: StateValue> Cursor<'_, K, S, V> {
+    /// Returns `true` if the item here has this key.
+    pub(super) fn is_at(&mut self, wanted: &S) -> Result<bool> {
+        Ok(self.items()?.first().is_some_and(|(known, _)| known.cmp(wanted).is_eq()))
     }
+}
+
+/// Returns `true` if a key is between the two ends of a head, as all those of its tail are.
+fn is_inside<S: Ord, V>(head: &BTreeMap<S, V>, key: &S) -> bool {
+    head.first_key_value().is_some_and(|(first, _)| first < key)
+        && head.last_key_value().is_some_and(|(last, _)| key < last)
+}
+
+fn first_of<S, V>(items: &[(S, V)]) -> Option<(&S, &V)> {
+    items.first().map(|(key, value)| (key, value))
 }
 
 impl<'a, K, S, V, H> PagedMap<'a, K, S, V, H>
@@ -60,6 +72,14 @@ where
 
     fn count_tail(&mut self) -> Result<usize> {
         self.tail.count_after(self.head.len())
+    }
+
+    /// Returns `true` if another program has sorted it, so that a [repair](PagedMap::repair) must precede any use.
+    #[inline]
+    pub(crate) fn has_other_order(&mut self) -> Result<bool> {
+        // In another order, keys of the head may have become one, so its length proves nothing.
+        let may_have_shrunk = self.tail.pages.has_own_order && !self.tail.pages.is_empty();
+        Ok((self.may_have_tail() || may_have_shrunk) && self.tail.has_other_order()?)
     }
 
     /// Returns `true` if the head is the whole map, also with one more key.
@@ -90,7 +110,7 @@ where
         let mut in_tail = None;
         if self.may_have_tail() {
             let index = self.tail.seek(|known| !range.contains(known))?.index();
-            in_tail = first_of(self.tail.at(index)?.into_items()?)?;
+            in_tail = first_of(self.tail.at(index)?.into_items()?);
         }
 
         let in_head = self.head.range::<S, _>(range).next();
@@ -104,7 +124,7 @@ where
         if self.may_have_tail()
             && let count @ 1.. = self.tail.seek(|known| range.contains(known))?.index()
         {
-            in_tail = first_of(self.tail.at(count - 1)?.into_items()?)?;
+            in_tail = first_of(self.tail.at(count - 1)?.into_items()?);
         }
 
         let in_head = self.head.range::<S, _>(range).next_back();
@@ -115,46 +135,111 @@ where
 impl<K: Key, S: StateValue + Clone + Ord, V: StateValue>
     PagedMap<'_, K, S, V, &mut BTreeMap<S, V>>
 {
-    /// Returns the value of a key, to change it.
-    pub fn get_mut(&mut self, wanted: &S) -> Result<Option<&mut V>> {
-        self.fit_head(BTreeMap::pop_first)?;
+    /// Builds the tail again, unless it fits this program's order and the head. `merge` combines the values of keys that are
+    /// equal now.
+    #[cold]
+    pub(crate) fn repair(&mut self, merge: impl Fn(&mut V, V)) -> Result {
+        let head = &*self.head;
+        let fits = |(key, _): &(S, V)| is_inside(head, key) && !head.contains_key(key);
+        if head.len() >= self.tail.pages.limits.head && self.tail.check(fits)? {
+            return Ok(());
+        }
+
+        let mut old = self.tail.detach()?;
+        while let Some(items) = self.tail.take_leaf(&mut old)? {
+            for (key, value) in items {
+                self.edit(key, |found| match found {
+                    Some(known) => (Edit::Keep, merge(known, value)),
+                    None => (Edit::Insert(value), ()),
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Changes the value of a key. A missing one starts as the default.
+    pub fn update<R>(&mut self, key: S, change: impl FnOnce(&mut V) -> R) -> Result<R>
+    where
+        V: Default,
+    {
+        self.edit(key, |found| match found {
+            Some(known) => (Edit::Keep, change(known)),
+            None => {
+                let mut value = V::default();
+                let result = change(&mut value);
+                (Edit::Insert(value), result)
+            }
+        })
+    }
+
+    /// Finds a key once, and lets a function change its value, remove it or add it. Returns the function's second result.
+    pub fn edit<R>(
+        &mut self,
+        key: S,
+        decide: impl FnOnce(Option<&mut V>) -> (Edit<V>, R),
+    ) -> Result<R> {
+        self.fit_head()?;
         let may_have_tail = self.may_have_tail();
-        let found = self.head.get_mut(wanted);
-        if found.is_none()
-            && may_have_tail
-            && let Some(cursor) = self.tail.find(wanted)?
-        {
-            return Ok(Some(&mut cursor.into_items_mut()?[0].1));
-        }
-        Ok(found)
-    }
-
-    /// Adds a key that the map lacks.
-    pub fn insert_new(&mut self, new: S, value: V) -> Result {
-        let is_first = self.head.first_key_value().is_none_or(|(first, _)| new < *first);
-        let is_last = self.head.last_key_value().is_none_or(|(last, _)| new > *last);
-        if self.head.len() == self.tail.head_capacity() && !is_first && !is_last {
-            return self.tail.insert_new(new, value);
+        let found = self.head.get_mut(&key);
+        if found.is_none() && may_have_tail {
+            if is_inside(self.head, &key) && self.tail.count()? > 0 {
+                return self.edit_tail(key, decide);
+            }
+            return self.apply_to_head(key, decide(None));
         }
 
-        self.head.insert(new, value);
-        self.fit_head(if is_last { BTreeMap::pop_last } else { BTreeMap::pop_first })
+        let decision = decide(found);
+        self.apply_to_head(key, decision)
     }
 
-    /// Moves the surplus of the head into the tail, from next to one of its ends.
-    fn fit_head(&mut self, pop: impl Fn(&mut BTreeMap<S, V>) -> Option<(S, V)>) -> Result {
-        while self.head.len() > self.tail.head_capacity()
-            && let [Some(outermost), Some((key, value))] = [pop(self.head), pop(self.head)]
-        {
-            self.head.extend([outermost]);
+    fn apply_to_head<R>(&mut self, key: S, (edit, result): (Edit<V>, R)) -> Result<R> {
+        match edit {
+            Edit::Keep => {}
+            Edit::Remove => _ = self.remove(&key)?,
+            Edit::Insert(value) => {
+                self.head.insert(key, value);
+                self.fit_head()?;
+            }
+        }
+        Ok(result)
+    }
+
+    fn edit_tail<R>(
+        &mut self,
+        key: S,
+        decide: impl FnOnce(Option<&mut V>) -> (Edit<V>, R),
+    ) -> Result<R> {
+        let mut cursor = self.tail.seek(|known| *known < key)?;
+        let found = if cursor.is_at(&key)? { Some(&mut cursor.item_mut()?.1) } else { None };
+
+        let (edit, result) = decide(found);
+        match edit {
+            Edit::Keep => {}
+            Edit::Remove => _ = cursor.remove()?,
+            Edit::Insert(value) => cursor.insert((key, value))?,
+        }
+        Ok(result)
+    }
+
+    /// Makes a head that is too long as short as it may be. It keeps its first key and its last ones.
+    fn fit_head(&mut self) -> Result {
+        if self.head.len() <= self.tail.head_capacity() {
+            return Ok(());
+        }
+
+        let first = self.head.pop_first();
+        for step in 0..=self.head.len() - self.tail.pages.limits.head {
+            self.tail.report_progress(step);
+            let (key, value) = self.head.pop_first().expect("more keys are left than it keeps");
             self.tail.insert_new(key, value)?;
         }
+        self.head.extend(first);
         Ok(())
     }
 
     /// Removes a key, and returns its value.
     pub fn remove(&mut self, old: &S) -> Result<Option<V>> {
-        self.fit_head(BTreeMap::pop_first)?;
+        self.fit_head()?;
         let in_tail = self.count_tail()?;
         let removed = self.head.remove(old);
         if in_tail == 0 {

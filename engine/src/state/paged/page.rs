@@ -1,6 +1,7 @@
 //! The pages of a key's trees. Checkpoints contain these types, and tools read them without knowing `S` and `V`.
 
-use crate::error::Error;
+use crate::checkpoint::{Entries, StateValue};
+use crate::error::{Error, Result};
 use crate::hash::hash_part;
 use serde::{Deserialize, Serialize};
 use std::hash::{Hash, Hasher};
@@ -9,7 +10,7 @@ use std::hash::{Hash, Hasher};
 pub(super) const DIRECTORY: u64 = 0;
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct PageId<K> {
+pub(in crate::state) struct PageId<K> {
     pub key: K,
     pub number: u64,
 }
@@ -23,35 +24,67 @@ impl<K: Hash> Hash for PageId<K> {
 
 /// No page is empty.
 #[derive(Serialize, Deserialize)]
-pub(super) enum Page<S, V> {
+pub(in crate::state) enum Page<S, V> {
     Directory(Directory),
     Branch(Branch<S>),
     Leaf(Vec<(S, V)>),
 }
 
+impl<S: StateValue, V> Page<S, V> {
+    /// Reads a page whose values were saved in another format. An item that `read_value` drops is still counted above the leaf,
+    /// until its tree is repaired.
+    pub fn read_converted(
+        entries: &mut Entries<'_>,
+        mut read_value: impl FnMut(&mut Entries<'_>) -> Result<Option<V>>,
+    ) -> Result<Self> {
+        /// A page up to its first item.
+        #[derive(Deserialize)]
+        enum Start<S> {
+            Directory(Directory),
+            Branch(Branch<S>),
+            Leaf(u64),
+        }
+
+        let length = match entries.read()? {
+            Start::Directory(directory) => return Ok(Page::Directory(directory)),
+            Start::Branch(branch) => return Ok(Page::Branch(branch)),
+            Start::Leaf(length) => length,
+        };
+
+        let mut items = Vec::new();
+        for _ in 0..length {
+            let sorting = entries.read()?;
+            items.extend(read_value(entries)?.map(|value| (sorting, value)));
+        }
+        Ok(Page::Leaf(items))
+    }
+}
+
 #[derive(Default, Serialize, Deserialize)]
-pub(super) struct Directory {
+pub(in crate::state) struct Directory {
     pub last_page: u64,
     /// Each tree with its name.
     pub trees: Vec<(Vec<u32>, Header)>,
 }
 
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
-pub(super) struct Header {
+pub(in crate::state) struct Header {
     pub root: Child,
     /// The number of insertions since the tree was empty.
     pub insertions: i64,
+    /// Identifies the order in which its items are known to be; see [`Pages::sorted_by`](super::Pages::sorted_by).
+    pub order: u64,
 }
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct Branch<S> {
+pub(in crate::state) struct Branch<S> {
     pub children: Vec<Child>,
     /// One between each two children: no item of the first is greater, and all of the second are.
     pub bounds: Vec<S>,
 }
 
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
-pub(super) struct Child {
+pub(in crate::state) struct Child {
     pub page: u64,
     /// The number of items below it.
     pub len: usize,

@@ -1,6 +1,8 @@
 //! Maps and lists with tails against those of the standard library, through checkpoints, rescales and handovers.
 
-use super::page::PageId;
+mod maps;
+mod repairs;
+
 use super::*;
 use crate::checkpoint::codec::decode;
 use crate::checkpoint::handover::TrackedTable;
@@ -16,10 +18,9 @@ use crate::stage::Collector;
 use crate::state::registry::At;
 use crate::state::{KeyedStates, SortedState};
 use crate::testing::cut::{Case, Kept, Step, cuts};
-use crate::testing::{Attempt, OperatorHarness};
 use crate::time::Timestamp;
 use proptest::prelude::*;
-use std::cmp::{Ordering, Reverse};
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, HashSet, VecDeque};
 
 #[derive(Clone, Copy, Debug)]
@@ -259,36 +260,6 @@ fn large_values_get_small_pages_and_clearing_removes_all() {
 
     pages.clear(&0, &[]).unwrap();
     assert_eq!(pages.table.len(), 0);
-}
-
-#[test]
-fn pages_in_another_order_are_refused() {
-    let mut pages = Pages::of("map", Limits::USUAL);
-    let mut tree = pages.tree(&0_u8, &[]);
-    for number in 0..10_u8 {
-        tree.at(usize::MAX).unwrap().insert((Reverse(number), ())).unwrap();
-    }
-
-    let error = tree.find(&Reverse(9)).err().unwrap();
-    assert!(error.message().contains("another order"), "{error}");
-}
-
-#[test]
-fn another_sorting_type_is_refused_only_if_there_are_pages() {
-    for (entries, is_refused) in [(2, false), (10, true)] {
-        let mut harness = OperatorHarness::keyed(Sorting::new(), |_| 0);
-        (0..entries).try_for_each(|entry| harness.push(0, (0, Do::Insert(entry)))).unwrap();
-
-        let mut wider =
-            Sorting { states: KeyedStates::new("sorting", Clock::System), ..Sorting::new() };
-        wider.states.sorted::<u16, i64>("map").unwrap();
-        let error =
-            Attempt::new().restored(vec![(0, harness.save().unwrap())]).keyed(wider, |_| 0).err();
-        assert_eq!(
-            error.map(|error| error.message().contains("old order")),
-            is_refused.then_some(true)
-        );
-    }
 }
 
 #[test]

@@ -1,14 +1,16 @@
 //! The table with the trees of all keys of a state.
 
 use super::cursor::{Cursor, KeyPages};
-use super::page::{Branch, Header, Page, PageId, missing_page};
-use super::whole::{Tails, item_shapes};
+use super::page::{Branch, DIRECTORY, Header, Page, PageId, missing_page};
+use super::whole::Tails;
 use crate::checkpoint::codec::{decode_from, encode};
-use crate::checkpoint::schema::Shape;
+use crate::checkpoint::progress::{self, Evidence, Listener};
+use crate::checkpoint::schema::{Shape, is_built_in};
 use crate::checkpoint::{CheckpointedState, Key, StateValue, StateVisitor};
 use crate::error::Result;
 use crate::hash::key_hash;
 use crate::state::BackedTable;
+use std::any::type_name;
 
 /// The beginnings of the names of such tables. They end with " of " and the name of the state with the heads.
 const PAGES: &str = "$pages";
@@ -20,8 +22,11 @@ pub(crate) const LIMITS: Limits = if cfg!(test) { Limits::TINY } else { Limits::
 /// One record may walk through all pages of its key, so the limit can't wait for the end of the turn.
 const USES_PER_MEMORY_CHECK: u32 = 256;
 
+/// The steps of a long loop between two reports of its progress.
+const STEPS_PER_REPORT: usize = 256;
+
 /// Returns the name of the state to which a table of pages belongs; `None` for any other state.
-pub(crate) fn owner_of(state: &str) -> Option<&str> {
+pub fn owner_of(state: &str) -> Option<&str> {
     let rest = state.strip_prefix(PAGES).or_else(|| state.strip_prefix(INDEX))?;
     rest.split_once(" of ").map(|(_, owner)| owner)
 }
@@ -49,11 +54,19 @@ impl Limits {
     pub const TINY: Limits = Limits { head: 2, head_in_memory: 3, page: 4 };
 }
 
+type PageTable<K, S, V> = BackedTable<PageId<K>, Page<S, V>>;
+
 /// The trees of all keys `K`. Their items are sorted by `S`.
 pub struct Pages<K, S, V> {
     name: String,
     pub(super) limits: Limits,
-    pub(super) table: BackedTable<PageId<K>, Page<S, V>>,
+    pub(in crate::state) table: PageTable<K, S, V>,
+    /// Identifies the order of `S` in this program.
+    pub(super) order: u64,
+    /// `true` if each build of the program may have another order.
+    pub(super) has_own_order: bool,
+    /// Extends the present turn, once state was loaded or has spilled.
+    progress: Option<Listener>,
     /// The hash and the id of the last key.
     last: Option<(u64, PageId<K>)>,
     trail: Vec<(u64, usize)>,
@@ -70,6 +83,9 @@ impl<K, S, V> Pages<K, S, V> {
             name: format!("{PAGES} of {state}"),
             limits,
             table: BackedTable::default(),
+            order: 0,
+            has_own_order: false,
+            progress: None,
             last: None,
             trail: Vec::new(),
             uses: 0,
@@ -86,6 +102,14 @@ impl<K, S, V> Pages<K, S, V> {
     pub fn index_of(state: &str, limits: Limits) -> Self {
         Pages { name: format!("{INDEX} of {state}"), ..Pages::of(state, limits) }
     }
+
+    /// Notes that the order follows from the `Ord` or the `Hash` of a type. After that may have changed, each tree is checked
+    /// when it is next used.
+    pub(crate) fn sorted_by<T>(self) -> Self {
+        // This hash also changes if Rust hashes text differently.
+        let order = key_hash(type_name::<T>());
+        Pages { order, has_own_order: !is_built_in::<T>(), ..self }
+    }
 }
 
 impl<K: Key, S: StateValue + Clone, V: StateValue> Pages<K, S, V> {
@@ -95,9 +119,16 @@ impl<K: Key, S: StateValue + Clone, V: StateValue> Pages<K, S, V> {
         Tree { pages: self, key, name }
     }
 
+    /// Returns `true` if it is certain that no key has pages.
     #[inline]
-    fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.table.len() == 0 && !self.table.has_spilled()
+    }
+
+    /// Returns `true` if pages may leave memory.
+    #[inline]
+    pub(crate) fn spills(&self) -> bool {
+        self.table.spills()
     }
 
     fn open(&mut self, key: &K) -> Result<Opened<'_, K, S, V>> {
@@ -149,8 +180,25 @@ impl<K: Key, S: StateValue + Clone, V: StateValue> Pages<K, S, V> {
         shape: fn() -> &'static Shape,
         state: &mut StateVisitor<'_>,
     ) -> Result {
+        self.visit_with(shape, state, |name, table, state| state.keyed(name, table))
+    }
+
+    /// Does the same, but leaves saving and loading to `keyed`.
+    pub(in crate::state) fn visit_with(
+        &mut self,
+        shape: fn() -> &'static Shape,
+        state: &mut StateVisitor<'_>,
+        keyed: impl FnOnce(&str, &mut PageTable<K, S, V>, &mut StateVisitor<'_>) -> Result,
+    ) -> Result {
+        if state.loads() || state.spills() {
+            self.progress = progress::listener();
+        }
+        if let Some(program) = state.loading_program().filter(|_| self.has_own_order) {
+            self.order = program;
+        }
+
         if !state.answers_query() {
-            return state.keyed(&self.name, &mut self.table);
+            return keyed(&self.name, &mut self.table, state);
         }
 
         if let Some(owner) = owner_of_tails(&self.name).map(str::to_owned) {
@@ -161,13 +209,14 @@ impl<K: Key, S: StateValue + Clone, V: StateValue> Pages<K, S, V> {
         Ok(())
     }
 
-    /// Returns `true` if pages are being loaded that were sorted by a type with other fields or variants.
-    pub(crate) fn has_other_sorting(&self, state: &StateVisitor<'_>) -> bool {
-        state.type_of_saved_entries(&self.name).is_some_and(|saved| {
-            let [old, new] = [&saved.value, Shape::of::<Page<S, V>>()]
-                .map(|page| item_shapes(page).map(|[sorting, _]| sorting));
-            old != new
-        })
+    /// Returns the keys that have pages.
+    pub(in crate::state) fn keys(&mut self) -> Result<Vec<K>> {
+        let mut keys = Vec::new();
+        self.table.each(|id, _| {
+            keys.extend((id.number == DIRECTORY).then(|| id.key.clone()));
+            Ok(())
+        })?;
+        Ok(keys)
     }
 
     fn make_whole(&mut self, entry: &mut Vec<u8>, value: &Shape, max_bytes: usize) -> Result {
@@ -193,18 +242,36 @@ type Opened<'a, K, S, V> = (KeyPages<'a, K, S, V>, &'a mut Vec<(u64, usize)>);
 pub struct Tree<'a, K, S, V> {
     pub(super) pages: &'a mut Pages<K, S, V>,
     key: &'a K,
-    name: &'a [u32],
+    pub(super) name: &'a [u32],
 }
 
 impl<K: Key, S: StateValue + Clone, V: StateValue> Tree<'_, K, S, V> {
+    pub(super) fn key_pages(&mut self) -> Result<KeyPages<'_, K, S, V>> {
+        Ok(self.pages.open(self.key)?.0)
+    }
+
+    pub(super) fn header(&mut self) -> Result<Header> {
+        if self.pages.is_empty() {
+            return Ok(Header::default());
+        }
+        let name = self.name;
+        self.key_pages()?.header(name)
+    }
+
     /// Returns the number of items.
     #[inline(never)]
     pub fn count(&mut self) -> Result<usize> {
-        if self.pages.is_empty() {
-            return Ok(0);
+        Ok(self.header()?.root.len)
+    }
+
+    /// Tells the supervisor that a loop over a whole key has come to this step. With millions of items, it may outlast the
+    /// limit of a turn, and would do so again after each restart.
+    pub(super) fn report_progress(&self, step: usize) {
+        if (step + 1).is_multiple_of(STEPS_PER_REPORT)
+            && let Some(listener) = &self.pages.progress
+        {
+            listener(Evidence::Seen);
         }
-        let (mut pages, _) = self.pages.open(self.key)?;
-        Ok(pages.header(self.name)?.root.len)
     }
 
     /// Returns `false` if it is certain, without a lookup, that a head of this length has no tail.
@@ -219,23 +286,18 @@ impl<K: Key, S: StateValue + Clone, V: StateValue> Tree<'_, K, S, V> {
         if self.may_follow(head) { self.count() } else { Ok(0) }
     }
 
-    /// Returns `true` if pages may leave memory.
-    #[inline]
-    pub(crate) fn spills(&self) -> bool {
-        self.pages.table.spills()
-    }
-
     /// Returns the most items that the head should have.
     #[inline]
     pub(crate) fn head_capacity(&self) -> usize {
         let Limits { head, head_in_memory, .. } = self.pages.limits;
-        if self.spills() { head } else { head_in_memory }
+        if self.pages.spills() { head } else { head_in_memory }
     }
 
     fn root(&mut self) -> Result<Cursor<'_, K, S, V>> {
         let page_items = self.pages.limits.page;
+        let order = self.pages.order;
         let (pages, trail) = self.pages.open(self.key)?;
-        Cursor::at_root(pages, self.name, page_items, trail)
+        Cursor::at_root(pages, self.name, page_items, order, trail)
     }
 
     /// Returns the position after all items that are before a sought one. If the tree lacks that, it may be the end of a leaf.

@@ -1,5 +1,6 @@
 //! Puts the tails of a key into its stored entry, for people who read it. This needs only the shapes of the types.
 
+use super::hashed::Hashed;
 use super::page::{DIRECTORY, Page, missing_page};
 use crate::checkpoint::codec::{decode_from, encode};
 use crate::checkpoint::schema::{Input, Nested, Shape};
@@ -45,9 +46,10 @@ impl Tails<'_> {
         Ok(())
     }
 
-    /// Appends the items of a tree. In a list, the part that sorts them is left out.
+    /// Appends the items of a tree. Only a sorted map keeps the part that sorts them.
     fn append_items(&mut self, root: u64, is_map: bool, into: &mut Vec<u8>) -> Result {
         let [sorting, value] = item_shapes(self.page_shape).ok_or_else(misfit)?;
+        let keeps_sorting = is_map && sorting.field_names() != Hashed::FIELDS;
         let mut left = vec![root];
         let mut visited = HashSet::new();
 
@@ -58,7 +60,7 @@ impl Tails<'_> {
                 (Outline::Branch(branch), _) => {
                     left.extend(branch.children.iter().rev().map(|child| child.page))
                 }
-                (Outline::Leaf(_), start) if is_map => into.extend(&page[start..]),
+                (Outline::Leaf(_), start) if keeps_sorting => into.extend(&page[start..]),
                 (Outline::Leaf(items), start) => {
                     let mut input = Input(&page[start..]);
                     for _ in items {
@@ -74,7 +76,7 @@ impl Tails<'_> {
 }
 
 /// Returns the shapes of `S` and `V` in that of a page.
-pub(super) fn item_shapes(page: &Shape) -> Option<&[Shape; 2]> {
+fn item_shapes(page: &Shape) -> Option<&[Shape; 2]> {
     let Shape::Enum(variants) = page else { return None };
     let (_, Shape::List(item)) = variants.last()? else { return None };
     let Shape::Tuple(parts) = &**item else { return None };

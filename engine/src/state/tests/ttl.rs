@@ -255,7 +255,7 @@ fn expired_entries_of_a_large_map_are_removed_in_small_steps() {
         map.insert(&key, entry, 1);
     }
     clock.advance(Duration::from_secs(10));
-    let all = || map.in_memory(&key);
+    let all = || map.count_stored(&key);
     let mut before = all();
     let mut steps = 0;
     while before > 0 {
@@ -284,7 +284,7 @@ fn expired_state_is_not_saved() {
     h.map.insert(&At::new(3), 2, 2);
     clock.advance(Duration::from_millis(1));
     let saved = image(&mut h.states);
-    assert_eq!(keyed(&saved).map(entries).collect::<Vec<_>>(), [1, 1, 1]);
+    assert_eq!(keyed(&saved).map(entries).collect::<Vec<_>>(), [1, 1, 1, 0]);
     let mut after = declare(&clock, StateTtl::new(Duration::from_millis(10)));
     load(&mut after.states, saved).expect("loads");
     assert_eq!(after.value.get(&At::new(3)), Some(2));
