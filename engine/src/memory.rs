@@ -11,12 +11,14 @@
 mod huge_pages;
 mod manager;
 mod pool;
+mod prefetch;
 mod segment;
 mod system_heap;
 
 pub use huge_pages::HugePages;
 pub use manager::{DEFAULT_MAX_MEMORY, MemoryManager, MemoryStats};
 pub use pool::{NetworkBuffer, NetworkBufferPool, NetworkBufferStats};
+pub(crate) use prefetch::prefetch;
 pub use segment::{SEGMENT_ALIGNMENT, Segment};
 pub use system_heap::trim_system_heap;
 

@@ -15,8 +15,8 @@ pub(crate) const GROUPS: &str = "groups";
 type ShapeOfEntry = fn() -> &'static Shape;
 
 trait AnyPages: Any {
-    /// Returns `true` if a short head may have or need a tail.
-    fn is_in_use(&self) -> bool;
+    /// Returns the length from which a head may have or need a tail, if pages exist or can spill.
+    fn min_head_in_use(&self) -> Option<usize>;
 
     fn clear(&mut self, group: &dyn Any) -> Result;
 
@@ -24,8 +24,8 @@ trait AnyPages: Any {
 }
 
 impl<G: Key, S: StateValue + Clone, V: StateValue> AnyPages for Pages<G, S, V> {
-    fn is_in_use(&self) -> bool {
-        self.spills() || !self.is_empty()
+    fn min_head_in_use(&self) -> Option<usize> {
+        (self.spills() || !self.is_empty()).then(|| self.min_head())
     }
 
     fn clear(&mut self, group: &dyn Any) -> Result {
@@ -77,7 +77,7 @@ impl Tails {
             pages.downcast_mut().expect("the same aggregator has created them");
 
         // The caller may cut this head.
-        self.min_head = LIMITS.head;
+        self.min_head = self.min_head.min(LIMITS.head);
         Some(pages.tree(group, &self.way))
     }
 
@@ -93,9 +93,7 @@ impl Tails {
     pub(crate) fn state(&mut self, entry: ShapeOfEntry, state: &mut StateVisitor<'_>) -> Result {
         if let Some(pages) = &mut self.pages {
             pages.state(entry, state)?;
-            if pages.is_in_use() {
-                self.min_head = LIMITS.head;
-            }
+            self.min_head = pages.min_head_in_use().unwrap_or(self.min_head);
         }
         self.parts.iter_mut().try_for_each(|part| part.state(entry, state))
     }

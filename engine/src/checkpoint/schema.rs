@@ -36,7 +36,6 @@ pub use to_json::to_json;
 
 use crate::error::{Error, Result};
 use crate::sync::Mutex;
-use crate::time::Timestamp;
 use serde::de::DeserializeOwned;
 use std::any::{TypeId, type_name};
 use std::borrow::Cow;
@@ -133,11 +132,6 @@ fn below_crate(path: &str) -> Option<&str> {
 /// tell their fields.
 fn has_foreign_path(path: &str) -> bool {
     has_path(path, |_| true)
-}
-
-/// Returns `true` if a type consists only of those of the standard library and [`Timestamp`], which a program can't change.
-pub(crate) fn is_built_in<T>() -> bool {
-    !has_path(type_name::<T>(), |path| path != type_name::<Timestamp>())
 }
 
 /// Returns `true` if a name contains such a path, apart from those of the standard library.

@@ -178,10 +178,16 @@ impl<K: Key, C: StateEntry> CheckpointedState for CheckpointedTable<'_, K, C> {
             let key = entries.read::<K>()?;
             let entry = C::read(entries, format, life)?;
             let hash = key_hash(&key);
-            if let Some(entry) = entry.filter(|_| entries.owns(hash)) {
-                self.entries.set(hash, key, entry)?;
-                self.entries.enforce_memory_limit()?;
+            if !entries.owns(hash) {
+                continue;
             }
+
+            match entry {
+                Some(entry) => self.entries.set(hash, key, entry)?,
+                // The base of a handover may have an older entry.
+                None => _ = self.entries.remove(hash, &key)?,
+            }
+            self.entries.enforce_memory_limit()?;
         }
         Ok(())
     }

@@ -1,11 +1,12 @@
 //! A sorted list inside one entry, in which an insertion shifts only a few items however long the list is.
 
+use crate::memory::prefetch;
 use serde::ser::SerializeSeq;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::VecDeque;
 
 /// The length of the chunks into which a list is cut, once an insertion would shift more items than this.
-const CHUNK_ITEMS: usize = if cfg!(test) { 2 } else { 128 };
+const CHUNK_ITEMS: usize = if cfg!(test) { 2 } else { 64 };
 
 /// Checkpoints have it as a plain list. While items come in order, it is one.
 #[derive(Clone, Debug)]
@@ -55,7 +56,10 @@ impl<T> ChunkedList<T> {
 
     #[inline(always)]
     pub fn back(&self) -> Option<&T> {
-        self.chunks().last()?.back()
+        match self {
+            ChunkedList::One(items) => items.back(),
+            ChunkedList::Many(chunks) => chunks.last()?.back(),
+        }
     }
 
     #[inline]
@@ -82,9 +86,18 @@ impl<T> ChunkedList<T> {
     /// Returns the position after all items at the start that meet a condition.
     #[inline]
     pub fn partition_point(&self, is_before: impl Fn(&T) -> bool) -> Position {
-        let chunks = self.chunks();
+        let chunks = match self {
+            ChunkedList::One(items) => {
+                return Position { chunk: 0, offset: items.partition_point(is_before) };
+            }
+            ChunkedList::Many(chunks) => chunks,
+        };
+
         let earlier = &chunks[..chunks.len() - 1];
         let chunk = earlier.partition_point(|items| items.back().is_some_and(&is_before));
+        let (front, back) = chunks[chunk].as_slices();
+        prefetch(front);
+        prefetch(back);
         Position { chunk, offset: chunks[chunk].partition_point(is_before) }
     }
 

@@ -8,6 +8,7 @@ use super::paged::{HashHead, HashedMap, HashedPages, LIMITS, PageId};
 use super::registry::{At, KeyScope, StateTable};
 use super::store::{Table, nested_access, unwrap_or_unwind};
 use super::ttl::Lifetime;
+use crate::checkpoint::codec::{decode, encode};
 use crate::checkpoint::schema::Shape;
 use crate::checkpoint::{CheckpointedState, Key, StateValue, StateVisitor};
 use crate::clock::Clock;
@@ -25,8 +26,8 @@ pub(super) struct MapTable<K, UK: Key, V: StateValue, L: Lifetime> {
     pub heads: Table<K, MapEntry<UK, V, L>>,
     tails: RefCell<Tails<K, UK, V, L>>,
     scan_of_tails: RefCell<ExpiryScan>,
-    /// `true` once a snapshot may contain a tail.
-    has_saved_tails: Cell<bool>,
+    /// The length from which a head in a snapshot may have a tail.
+    min_saved_head: Cell<usize>,
 }
 
 impl<K: Key, UK: Key, V: StateValue, L: Lifetime> MapTable<K, UK, V, L> {
@@ -35,7 +36,7 @@ impl<K: Key, UK: Key, V: StateValue, L: Lifetime> MapTable<K, UK, V, L> {
             heads: Table::new("map", name, life),
             tails: HashedPages::of(name, LIMITS).sorted_by::<UK>().into(),
             scan_of_tails: RefCell::default(),
-            has_saved_tails: Cell::new(false),
+            min_saved_head: Cell::new(usize::MAX),
         }
     }
 
@@ -93,7 +94,7 @@ impl<K: Key, UK: Key, V: StateValue, L: Lifetime> MapTable<K, UK, V, L> {
     }
 
     pub fn clear(&self, cx: &impl KeyScope<K>) {
-        if self.heads.take(cx).is_some_and(|head| head.len() >= LIMITS.head) {
+        if self.heads.take(cx).is_some_and(|head| head.len() >= self.tails().min_head()) {
             unwrap_or_unwind(self.tails().clear(cx.key(), &[]));
         }
     }
@@ -113,6 +114,14 @@ impl<K: Key, UK: Key, V: StateValue, L: Lifetime> MapTable<K, UK, V, L> {
                 tail.find(&place)?.map(|cursor| cursor.remove()).transpose()?;
             }
         }
+        Ok(())
+    }
+
+    /// Removes the expired entries from a whole map that a query has found.
+    fn hide_expired(&self, found: &mut Vec<u8>) -> Result {
+        let (key, mut map): (K, MapEntry<UK, V, L>) = decode(found)?;
+        map.retain(|_, kept| !kept.is_spent(&self.heads.life));
+        *found = encode(&(key, map))?;
         Ok(())
     }
 
@@ -160,16 +169,21 @@ impl<K: Key, UK: Key, V: StateValue, L: Lifetime> StateTable for MapTable<K, UK,
         let life = &self.heads.life;
         let rules = ElementRules::new::<V>(self.name(), life, visitor, migrations, clock)?;
 
-        // A shorter head would hide its tail. The flag stays, because a snapshot may outlast the last page.
-        self.has_saved_tails.update(|had| had || !self.tails().is_empty());
-        let may_have_tail =
-            |head: &MapEntry<UK, V, L>| self.has_saved_tails.get() && head.len() >= LIMITS.head;
+        // A shorter head would hide its tail. The bound stays, because a snapshot may outlast the last page.
+        if !self.tails().is_empty() {
+            self.min_saved_head.update(|known| known.min(self.tails().min_head()));
+        }
+        let may_have_tail = |head: &MapEntry<UK, V, L>| head.len() >= self.min_saved_head.get();
         rules.visit(self.name(), &mut self.heads.entries_mut(), &may_have_tail, visitor)?;
 
         let shape = Shape::of::<MapEntry<UK, V, L>>;
         self.tails().visit_with(shape, visitor, |name, pages, visitor| {
             rules.visit(name, pages, &|_| true, visitor)
         })?;
+
+        if L::EXPIRES && self.min_saved_head.get() < usize::MAX {
+            visitor.extend_found(self.name(), &mut |found, _| self.hide_expired(found));
+        }
         if rules.drops_elements() {
             self.repair_all()?;
         }

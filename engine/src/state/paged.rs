@@ -5,6 +5,7 @@
 //!
 //! A head is never shorter than [`Limits::head`] while it has a tail. So a small key costs no further lookup, and its entry needs
 //! no link. A head may be longer, as after a restore from a version without pages; it is cut when it is next used.
+//! It may only be shorter after a restore by another build, in which some of its items are equal; it is filled when it is next used.
 
 mod cursor;
 mod hashed;

@@ -4,10 +4,11 @@ use super::*;
 use crate::aggregator::{distinct, filtered, max, min, top};
 use crate::side::SideOutput;
 use crate::testing::cut::{Case, Kept, Step, cuts};
-use crate::testing::{Attempt, OperatorHarness};
+use crate::testing::{Attempt, MemorySpill, OperatorHarness};
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
+use std::rc::Rc;
 
 /// A value that shares its hash with another one.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -107,6 +108,45 @@ fn a_minimum_with_pages_follows_another_order_of_its_type() {
     let changes =
         harness.values().into_iter().map(|change| (number(change.before), number(change.after)));
     assert_eq!(Vec::from_iter(changes), [(10, 20), (20, 30), (30, 11)]);
+}
+
+#[test]
+fn distinct_values_that_become_equal_hide_no_others() {
+    /// A number of which only the remainder by `N` counts.
+    #[derive(Clone, Serialize, Deserialize)]
+    struct Modulo<const N: u8>(u8);
+
+    impl<const N: u8> PartialEq for Modulo<N> {
+        fn eq(&self, other: &Self) -> bool {
+            self.0 % N == other.0 % N
+        }
+    }
+
+    impl<const N: u8> Eq for Modulo<N> {}
+
+    impl<const N: u8> Hash for Modulo<N> {
+        fn hash<H: Hasher>(&self, hasher: &mut H) {
+            hasher.write_u8(self.0 % N);
+        }
+    }
+
+    // In some of these groups, the two values of the head become equal.
+    for first in 0..20 {
+        let old = GroupAggregate::new(distinct(|row: &u8| Modulo::<255>(*row)));
+        let mut harness =
+            Attempt::new().spilling(Rc::new(MemorySpill::new(100))).keyed(old, |_| 0_u8).unwrap();
+        (5 * first..5 * first + 20)
+            .try_for_each(|row| harness.push(0, Change::upsert(0, row)))
+            .unwrap();
+
+        let new = GroupAggregate::new(distinct(|row: &u8| Modulo::<3>(*row)));
+        let mut harness = Attempt::new()
+            .restored(vec![(0, harness.save().unwrap())])
+            .keyed(new, |_| 0_u8)
+            .unwrap();
+        (0..3).try_for_each(|row| harness.push(0, Change::upsert(0, row))).unwrap();
+        assert_eq!(harness.values(), [], "the group had all three values");
+    }
 }
 
 #[test]

@@ -238,8 +238,11 @@ impl<'a, K: Key, E: Key, V: StateValue, H: HashHead<E, V>> HashedMap<'a, K, E, V
 
     /// Calls `look` with each entry of the tail.
     pub fn each_in_tail(&mut self, mut look: impl FnMut(&E, &V)) -> Result {
-        let mut index = 0;
+        let (mut index, mut leaves) = (0, 0);
         while self.has_tail && index < self.tail.count()? {
+            self.tail.report_progress(leaves);
+            leaves += 1;
+
             let items = self.tail.at(index)?.into_items()?;
             items.first().ok_or_else(missing_page)?;
             items.iter().for_each(|(_, (entry, value))| look(entry, value));
@@ -250,8 +253,10 @@ impl<'a, K: Key, E: Key, V: StateValue, H: HashHead<E, V>> HashedMap<'a, K, E, V
 
     /// Keeps the entries of the tail for which `keep` returns `true`.
     pub fn retain_in_tail(&mut self, mut keep: impl FnMut(&E, &mut V) -> bool) -> Result {
+        let count = if self.has_tail { self.tail.count()? } else { 0 };
         let mut index = 0;
-        while self.has_tail && index < self.tail.count()? {
+        for step in 0..count {
+            self.tail.report_progress(step);
             let mut cursor = self.tail.at(index)?;
             let (_, (entry, value)) = cursor.item_mut()?;
             if keep(entry, value) {

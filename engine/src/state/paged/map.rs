@@ -77,9 +77,7 @@ where
     /// Returns `true` if another program has sorted it, so that a [repair](PagedMap::repair) must precede any use.
     #[inline]
     pub(crate) fn has_other_order(&mut self) -> Result<bool> {
-        // In another order, keys of the head may have become one, so its length proves nothing.
-        let may_have_shrunk = self.tail.pages.has_own_order && !self.tail.pages.is_empty();
-        Ok((self.may_have_tail() || may_have_shrunk) && self.tail.has_other_order()?)
+        Ok(self.may_have_tail() && self.tail.has_other_order()?)
     }
 
     /// Returns `true` if the head is the whole map, also with one more key.

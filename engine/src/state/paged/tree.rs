@@ -5,11 +5,13 @@ use super::page::{Branch, DIRECTORY, Header, Page, PageId, missing_page};
 use super::whole::Tails;
 use crate::checkpoint::codec::{decode_from, encode};
 use crate::checkpoint::progress::{self, Evidence, Listener};
-use crate::checkpoint::schema::{Shape, is_built_in};
+use crate::checkpoint::schema::Shape;
 use crate::checkpoint::{CheckpointedState, Key, StateValue, StateVisitor};
 use crate::error::Result;
 use crate::hash::key_hash;
+use crate::memory::prefetch;
 use crate::state::BackedTable;
+use crate::time::Timestamp;
 use std::any::type_name;
 
 /// The beginnings of the names of such tables. They end with " of " and the name of the state with the heads.
@@ -34,6 +36,16 @@ pub fn owner_of(state: &str) -> Option<&str> {
 /// Does the same, but not for an index.
 pub(crate) fn owner_of_tails(state: &str) -> Option<&str> {
     owner_of(state).filter(|_| state.starts_with(PAGES))
+}
+
+/// Returns `true` if no build of a program can change the `Ord` of a type, or its `Hash` other than that of any text, list or
+/// option.
+fn has_fixed_order<T>() -> bool {
+    let is_fixed = |path: &str| {
+        let fixed = ["alloc::string::String", "alloc::vec::Vec", "core::option::Option"];
+        !path.contains("::") || fixed.contains(&path) || path == type_name::<Timestamp>()
+    };
+    type_name::<T>().split(|c: char| "<>()[],; ".contains(c)).all(is_fixed)
 }
 
 /// The numbers of items in the parts of a collection.
@@ -64,7 +76,9 @@ pub struct Pages<K, S, V> {
     /// Identifies the order of `S` in this program.
     pub(super) order: u64,
     /// `true` if each build of the program may have another order.
-    pub(super) has_own_order: bool,
+    has_own_order: bool,
+    /// The fewest items that a head with a tail can have now.
+    min_head: usize,
     /// Extends the present turn, once state was loaded or has spilled.
     progress: Option<Listener>,
     /// The hash and the id of the last key.
@@ -85,6 +99,7 @@ impl<K, S, V> Pages<K, S, V> {
             table: BackedTable::default(),
             order: 0,
             has_own_order: false,
+            min_head: limits.head,
             progress: None,
             last: None,
             trail: Vec::new(),
@@ -106,9 +121,9 @@ impl<K, S, V> Pages<K, S, V> {
     /// Notes that the order follows from the `Ord` or the `Hash` of a type. After that may have changed, each tree is checked
     /// when it is next used.
     pub(crate) fn sorted_by<T>(self) -> Self {
-        // This hash also changes if Rust hashes text differently.
-        let order = key_hash(type_name::<T>());
-        Pages { order, has_own_order: !is_built_in::<T>(), ..self }
+        // This also changes if Rust hashes text, lists or options differently.
+        let order = key_hash(&(type_name::<T>(), [Some(0_u8)]));
+        Pages { order, has_own_order: !has_fixed_order::<T>(), ..self }
     }
 }
 
@@ -123,6 +138,12 @@ impl<K: Key, S: StateValue + Clone, V: StateValue> Pages<K, S, V> {
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
         self.table.len() == 0 && !self.table.has_spilled()
+    }
+
+    /// Returns the length from which a head may have a tail.
+    #[inline]
+    pub(crate) fn min_head(&self) -> usize {
+        if self.is_empty() { self.limits.head } else { self.min_head }
     }
 
     /// Returns `true` if pages may leave memory.
@@ -195,6 +216,8 @@ impl<K: Key, S: StateValue + Clone, V: StateValue> Pages<K, S, V> {
         }
         if let Some(program) = state.loading_program().filter(|_| self.has_own_order) {
             self.order = program;
+            // In this order, items of a head may have become one.
+            self.min_head = 1;
         }
 
         if !state.answers_query() {
@@ -277,7 +300,7 @@ impl<K: Key, S: StateValue + Clone, V: StateValue> Tree<'_, K, S, V> {
     /// Returns `false` if it is certain, without a lookup, that a head of this length has no tail.
     #[inline]
     pub(super) fn may_follow(&self, head: usize) -> bool {
-        head >= self.pages.limits.head && !self.pages.is_empty()
+        head >= self.pages.min_head && !self.pages.is_empty()
     }
 
     /// Returns the number of items after a head of this length.
@@ -304,8 +327,14 @@ impl<K: Key, S: StateValue + Clone, V: StateValue> Tree<'_, K, S, V> {
     #[inline(never)]
     pub fn seek(&mut self, is_before: impl Fn(&S) -> bool) -> Result<Cursor<'_, K, S, V>> {
         self.root()?.descend(
-            |branch, _| branch.bounds.partition_point(&is_before),
-            |items, _| items.partition_point(|(known, _)| is_before(known)),
+            |branch, _| {
+                prefetch(&branch.children);
+                branch.bounds.partition_point(&is_before)
+            },
+            |items, _| {
+                prefetch(items);
+                items.partition_point(|(known, _)| is_before(known))
+            },
         )
     }
 

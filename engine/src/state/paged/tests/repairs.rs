@@ -32,7 +32,7 @@ thread_local! {
     static COMPARES_LAST_DIGIT: Cell<bool> = const { Cell::new(false) };
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct Id(u32);
 
 impl Id {
@@ -41,6 +41,14 @@ impl Id {
         (self.0 == ODD_ONE.get(), number)
     }
 }
+
+impl PartialEq for Id {
+    fn eq(&self, other: &Self) -> bool {
+        self.rank() == other.rank()
+    }
+}
+
+impl Eq for Id {}
 
 impl Hash for Id {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
@@ -166,6 +174,27 @@ fn entries_that_become_equal_hide_no_others() {
 }
 
 #[test]
+fn keys_of_a_map_that_become_equal_hide_no_others() {
+    // In some of these maps, the two entries of the head have the same last digit.
+    for step in 1..40 {
+        COMPARES_LAST_DIGIT.set(false);
+        let mut old = states(&Clock::System);
+        let map = old.map("map").unwrap();
+        spill(&mut old);
+        let numbers = Vec::from_iter((0..30).map(|number| number * step * 10 + number % 3));
+        numbers.iter().for_each(|number| _ = map.insert(&key(), Id(*number), ()));
+        let saved = save(&mut old);
+
+        COMPARES_LAST_DIGIT.set(true);
+        let mut new = states(&Clock::System);
+        let map = new.map::<Id, ()>("map").unwrap();
+        load(&mut new, saved);
+        assert_eq!(map.len(&key()), 3, "{step}");
+    }
+    COMPARES_LAST_DIGIT.set(false);
+}
+
+#[test]
 fn a_large_map_is_migrated_and_gets_a_time_to_live() {
     let clock = Clock::manual(Timestamp(0));
     let mut old = states(&clock);
@@ -249,12 +278,15 @@ fn dividing_a_restored_map_extends_the_turn() {
 }
 
 #[test]
-fn a_query_sees_a_large_map_whole() {
-    let mut states = states(&Clock::System);
-    let map = states.map("map").unwrap();
+fn a_query_sees_all_live_entries_of_a_large_map() {
+    let clock = Clock::manual(Timestamp(0));
+    let mut states = states(&clock);
+    let map = states.map_with("map", TTL).unwrap();
     spill(&mut states);
-    let expected = BTreeMap::from_iter((0..50_u64).map(|number| (number, number.to_string())));
-    expected.iter().for_each(|(number, text)| _ = map.insert(&key(), *number, text.clone()));
+    (0..50_u64).for_each(|number| _ = map.insert(&key(), number, number));
+    clock.advance(TEN_SECONDS);
+    (25..75).for_each(|number| _ = map.insert(&key(), number, number));
+    let expected = BTreeMap::from_iter((25..75_u64).map(|number| (number, (clock.now(), number))));
 
     let query =
         &StateQuery::Entries { uid: String::new(), state: "map".to_owned(), key: None, limit: 1 };

@@ -1,0 +1,31 @@
+//! Loads memory into the processor's cache before it is needed.
+
+/// The size of a line of the cache.
+const LINE_BYTES: usize = 64;
+
+/// More would take longer than the misses that it saves.
+const MAX_BYTES: usize = 4096;
+
+/// Asks for all of a short slice at once. A binary search would wait for one line after the other.
+#[inline]
+pub(crate) fn prefetch<T>(items: &[T]) {
+    let bytes = size_of_val(items);
+    if bytes <= MAX_BYTES {
+        let start = items.as_ptr().cast::<i8>();
+        (0..bytes).step_by(LINE_BYTES).for_each(|offset| prefetch_line(start.wrapping_add(offset)));
+    }
+}
+
+#[cfg(target_arch = "x86_64")]
+#[allow(unsafe_code)]
+#[inline(always)]
+fn prefetch_line(address: *const i8) {
+    use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
+
+    // SAFETY: Each x86-64 processor has SSE, and this hint can't fault at any address.
+    unsafe { _mm_prefetch::<_MM_HINT_T0>(address) }
+}
+
+#[cfg(not(target_arch = "x86_64"))]
+#[inline(always)]
+fn prefetch_line(_address: *const i8) {}
