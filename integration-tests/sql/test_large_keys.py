@@ -46,6 +46,20 @@ def imported(savepoint: object, name: str, row: object, *options: str) -> Path:
     return new
 
 
+def sum_through_kill(kind: str) -> int:
+    """Stores 10,000 numbers under one key. By the kill, they are enough for pages."""
+    checkpoints = folder()
+    command = [f"{PROGRAMS}/examples/large_key", kind, "10000", "--progress=off", f"--checkpoint-dir={checkpoints}", *LITTLE_MEMORY]
+    with subprocess.Popen([*command, "--parallelism=2", "--source-rate=1000", "--checkpoint-interval=200"]) as job:
+        try:
+            wait_until(lambda: job.poll() is not None or newest_checkpoint(checkpoints) > 6)
+        finally:
+            job.kill()
+
+    printed = subprocess.check_output([*command, "--parallelism=3", "--restore=latest"], text=True)
+    return int(printed.split()[-1])
+
+
 class LargeKeys(unittest.TestCase):
     def test_answers_are_exact_through_a_kill_and_a_rescale(self) -> None:
         rows = [(number * number % 4001, number) for number in range(6000)]
@@ -71,16 +85,7 @@ class LargeKeys(unittest.TestCase):
 
     def test_maps_in_rust_are_exact_through_a_kill_and_a_rescale(self) -> None:
         for kind in ("sorted-state", "map-state"):
-            checkpoints = folder()
-            command = [f"{PROGRAMS}/examples/large_key", kind, "10000", "--progress=off", f"--checkpoint-dir={checkpoints}", *LITTLE_MEMORY]
-            with subprocess.Popen([*command, "--parallelism=2", "--source-rate=1000", "--checkpoint-interval=200"]) as job:
-                try:
-                    wait_until(lambda job=job, checkpoints=checkpoints: job.poll() is not None or newest_checkpoint(checkpoints) > 6)
-                finally:
-                    job.kill()
-
-            printed = subprocess.check_output([*command, "--parallelism=3", "--restore=latest"], text=True)
-            self.assertEqual(printed.split()[-1], str(sum(range(10_000))), kind)
+            self.assertEqual(sum_through_kill(kind), sum(range(10_000)), kind)
 
     def test_order_by_merges_its_runs(self) -> None:
         lines = [f"{number * 7919 % 30011},{'x' * 500}" for number in range(30_000)]

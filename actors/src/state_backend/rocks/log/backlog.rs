@@ -1,6 +1,7 @@
 //! Ingests the entries of the state log that RocksDB doesn't have yet, with each changed key once.
 //!
 //! The entries may need more memory than sorting has. So they are read several times, for some key groups each time.
+//! The pages of a large key are all in one group, so only their keys are sorted.
 
 use super::file::{LogReader, Segments};
 use crate::state_backend::rocks::ingest::{SortedFiles, ingest};
@@ -13,6 +14,11 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tidegate_engine::error::Result;
+
+/// The average size from which it pays to read each entry on its own, instead of sorting it with its value.
+const MIN_LOCATED_BYTES: usize = 256;
+/// The bytes of such entries that are in memory together.
+const LOCATED_BATCH_BYTES: usize = 256 << 10;
 
 /// The entries of a log up to one position. A background job ingests them.
 pub(in crate::state_backend) struct Backlog {
@@ -37,6 +43,10 @@ impl Changes {
     fn memory(&self) -> u64 {
         (self.count * SortedRun::ENTRY_BYTES + self.bytes) as u64
     }
+
+    fn has_large_entries(&self) -> bool {
+        self.bytes >= self.count * MIN_LOCATED_BYTES
+    }
 }
 
 impl Backlog {
@@ -55,7 +65,8 @@ impl Backlog {
         let memory = &shards.database.backend.resources.memory;
         // A larger buffer than that of RocksDB would be of no use.
         let buffer = shards.database.backend.resources.settings.write_buffer_size;
-        let rounds = self.plan_rounds(SORT_BYTES.min(buffer))?;
+        let max_memory = SORT_BYTES.min(buffer);
+        let rounds = self.plan_rounds(max_memory)?;
         let bytes = rounds.iter().map(|round| round.bytes).sum();
 
         let mut written = Written::default();
@@ -63,7 +74,13 @@ impl Backlog {
             shards.divide_if_large(bytes);
             written = ingest(shards, bytes, |files| {
                 rounds.iter().try_for_each(|round| {
-                    memory.with_sort_memory(round.memory(), || self.write_round(round, files))
+                    memory.with_sort_memory(round.memory(), || {
+                        if round.memory() > max_memory && round.has_large_entries() {
+                            self.write_located(round, files)
+                        } else {
+                            self.write_round(round, files)
+                        }
+                    })
                 })
             })?;
         }
@@ -109,6 +126,45 @@ impl Backlog {
 
     fn write_round(&self, round: &Changes, files: &mut SortedFiles<'_>) -> Result {
         let mut run = SortedRun::with_capacity(round.count, round.bytes);
+        self.each_change(round, |key, change, _| run.push(key, change))?;
+        run.sort();
+        files.add(&run)
+    }
+
+    /// Does the same, but sorts the positions of the entries, and reads them again in the order of their keys.
+    fn write_located(&self, round: &Changes, files: &mut SortedFiles<'_>) -> Result {
+        let mut sorted = SortedRun::default();
+        self.each_change(round, |key, _, positions| {
+            let location = [positions.start, positions.end].map(u64::to_le_bytes);
+            sorted.push(key, Change::Put(location.as_flattened()));
+        })?;
+        sorted.sort();
+
+        let mut batch = SortedRun::default();
+        for (key, location) in sorted.iter(0..sorted.len()) {
+            let Change::Put(location) = location else { continue };
+            let (bounds, _) = location.as_chunks();
+            let positions = u64::from_le_bytes(bounds[0])..u64::from_le_bytes(bounds[1]);
+
+            let mut reader = LogReader::new(positions);
+            if let Some(change) = reader.next(&self.segments)?.and_then(|(entry, _)| entry.change())
+            {
+                batch.push(key, change);
+            }
+            if batch.bytes() >= LOCATED_BATCH_BYTES {
+                files.add(&batch)?;
+                batch.clear();
+            }
+        }
+        files.add(&batch)
+    }
+
+    /// Calls `visit` with each change of a round, its key and its positions, in the order of the log.
+    fn each_change(
+        &self,
+        round: &Changes,
+        mut visit: impl FnMut(&[u8], Change<'_>, Range<u64>),
+    ) -> Result {
         let mut reader = LogReader::new(self.positions());
 
         // `plan_rounds` has checked all entries, so those that this round skips need no second check.
@@ -118,12 +174,10 @@ impl Backlog {
             if round.groups.contains(&group_of(header.unchecked_key(bytes))) {
                 let entry = header.entry(bytes).ok_or_else(|| self.segments.damaged(position))?;
                 if let Some(change) = entry.change() {
-                    run.push(entry.key, change);
+                    visit(entry.key, change, position..position + bytes.len() as u64);
                 }
             }
         }
-
-        run.sort();
-        files.add(&run)
+        Ok(())
     }
 }

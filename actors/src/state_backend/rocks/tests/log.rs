@@ -245,6 +245,24 @@ fn a_value_may_be_larger_than_a_file_of_the_log() {
 }
 
 #[test]
+fn the_large_entries_of_one_key_group_reach_rocksdb_with_their_last_change() {
+    let folder = temporary();
+    // The changes are several times what an ingestion may sort in memory.
+    let state = coordinator_with(folder.path(), 200_000, 128 << 10);
+    let mut checked = Checked::open(&state, Keys);
+
+    for round in 0..3 {
+        let changes = (0..600).map(|step| {
+            let dice = key_hash(&(round, step));
+            let value = (!dice.is_multiple_of(5)).then(|| vec![step as u8; 2000]);
+            (key((dice >> 8) % 300 * u64::from(GROUPS)), value)
+        });
+        checked.write(changes);
+        assert!(scanned(checked.store.scan().expect("starts")) == checked.model);
+    }
+}
+
+#[test]
 fn expired_entries_disappear_from_the_log_and_from_rocksdb() {
     let folder = temporary();
     let state = coordinator_with(folder.path(), 10_000, 64 << 10);
