@@ -18,7 +18,8 @@ STEPS = "TABLE e, DESCRIPTOR(t), INTERVAL '10' SECOND, INTERVAL '1' HOUR"
 
 QUERIES = {
     "GROUP BY of small keys": f"SELECT k, c FROM {COUNTS}",
-    "top 10 of counts": f"SELECT k, c FROM {COUNTS} ORDER BY c DESC LIMIT 10",
+    # Flink is quick only if it sees that the counts never fall, which a subquery would hide.
+    "top 10 of counts": "SELECT k, count(*) c FROM e GROUP BY k ORDER BY c DESC LIMIT 10",
     "join of counts": f"SELECT q.k, c FROM {COUNTS} JOIN (SELECT z FROM e WHERE v = 0) o ON q.z = o.z",
     "interval join": "SELECT a.k, b.v FROM e a JOIN e b ON a.z = b.z AND b.t BETWEEN a.t AND a.t",
     "temporal join": "SELECT a.k, b.v FROM e a JOIN newest FOR SYSTEM_TIME AS OF a.t b ON a.z = b.z",
