@@ -168,6 +168,7 @@ const STATE_BACKEND: Layers = Layers {
         "export",
         "import",
         "store",
+        "lazy",
         "factory",
         "coordinator",
     ],
