@@ -54,6 +54,10 @@ def checkpoints(are_taken: bool) -> list[str]:
 
 
 class Command(unittest.TestCase):
+    def test_the_longest_union_fits_the_stack(self) -> None:
+        ended = attempt(" UNION ".join(f"SELECT {number} AS a" for number in range(195)), "--format=csv", "--parallelism=1")
+        self.assertEqual((ended.returncode, len(ended.stdout.split())), (0, 196), ended.stderr)
+
     def test_each_mistake_gets_one_line(self) -> None:
         for mistake, words in MISTAKES.items():
             with self.subTest(mistake[:80]):

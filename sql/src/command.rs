@@ -19,6 +19,9 @@ use tidegate::eprintln;
 use tidegate::prelude::*;
 use tidegate_connectors::kit::advice::set_wording;
 
+/// Building a job recurses through its steps. Without optimisation, the longest query needs more than the main thread's 8 MB.
+const JOB_STACK_BYTES: usize = 24 << 20;
+
 /// Runs Flink's SQL: prints the answer of a SELECT, or runs the INSERT statements of a script as one job
 #[derive(Parser)]
 #[command(name = "tidegate sql", bin_name = "tidegate sql", version, arg_required_else_help = true)]
@@ -65,7 +68,16 @@ pub fn main() -> ExitCode {
         })
         .collect();
 
-    match run(Arguments::parse_from(&words), words) {
+    let arguments = Arguments::parse_from(&words);
+    let thread = std::thread::Builder::new().name("job".to_owned()).stack_size(JOB_STACK_BYTES);
+    let ended = match thread.spawn(|| run(arguments, words)) {
+        Ok(job) => job.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
+        Err(error) => {
+            Err(Error::user(format_args!("could not start a thread for the job: {error}")))
+        }
+    };
+
+    match ended {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {error}");
