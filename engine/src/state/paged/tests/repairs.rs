@@ -29,6 +29,8 @@ const TTL: StateTtl = StateTtl::new(TEN_SECONDS);
 thread_local! {
     /// The one number that the present program sorts last, and hashes differently.
     static ODD_ONE: Cell<u32> = const { Cell::new(u32::MAX) };
+    /// `true` if it sorts that number first instead.
+    static IS_ODD_ONE_FIRST: Cell<bool> = const { Cell::new(false) };
     static COMPARES_LAST_DIGIT: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -38,7 +40,7 @@ struct Id(u32);
 impl Id {
     fn rank(&self) -> (bool, u32) {
         let number = if COMPARES_LAST_DIGIT.get() { self.0 % 10 } else { self.0 };
-        (self.0 == ODD_ONE.get(), number)
+        ((self.0 == ODD_ONE.get()) != IS_ODD_ONE_FIRST.get(), number)
     }
 }
 
@@ -112,7 +114,8 @@ fn count_pages(saved: &[StateSnapshot]) -> u64 {
 
 #[test]
 fn a_sorted_state_follows_a_new_order_of_any_one_entry() {
-    for odd_one in 0..40 {
+    for (odd_one, is_first) in (0..40).flat_map(|number| [(number, true), (number, false)]) {
+        IS_ODD_ONE_FIRST.set(is_first);
         ODD_ONE.set(u32::MAX);
         let mut old = states(&Clock::System);
         let map = old.sorted("map").unwrap();
