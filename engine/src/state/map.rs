@@ -182,6 +182,10 @@ impl<K: Key, UK: Key, V: StateValue, L: Lifetime> MapState<K, UK, V, L> {
 
     /// Returns `true` if the current key's map is empty.
     pub fn is_empty(&self, cx: &impl KeyScope<K>) -> bool {
+        if !L::EXPIRES {
+            return self.len(cx) == 0;
+        }
+
         // With a time to live, counting visits all entries.
         let life = &self.0.heads.life;
         let has_live_head = self.0.heads.read(cx, |head| {

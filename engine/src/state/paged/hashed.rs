@@ -72,8 +72,9 @@ impl<'a, K: Key, E: Key, V: StateValue, H: HashHead<E, V>> HashedMap<'a, K, E, V
 
     #[inline(never)]
     fn open_tail(&mut self) -> Result {
-        self.has_tail = self.tail.count()? > 0;
-        if self.has_tail && self.tail.has_other_order()? {
+        let header = self.tail.header()?;
+        self.has_tail = header.root.len > 0;
+        if self.has_tail && header.order != self.tail.order {
             self.repair()?;
         }
 
@@ -108,7 +109,10 @@ impl<'a, K: Key, E: Key, V: StateValue, H: HashHead<E, V>> HashedMap<'a, K, E, V
     #[cold]
     fn repair(&mut self) -> Result {
         let is_head_full = self.head.len() >= self.tail.pages.limits.head;
-        if is_head_full && self.tail.check(|(place, (entry, _))| *place == Hashed::of(entry))? {
+        let fits = |(place, (entry, _)): &(Hashed, (E, V))| {
+            *place == Hashed::of(entry) && self.head.get_mut(entry).is_none()
+        };
+        if is_head_full && self.tail.check(fits)? {
             return Ok(());
         }
 

@@ -20,17 +20,20 @@ enum Step<S> {
     Bound(S),
 }
 
-impl<K: Key, S: StateValue + Clone + Ord, V: StateValue> Tree<'_, K, S, V> {
+impl<K: Key, S: StateValue + Clone, V: StateValue> Tree<'_, K, S, V> {
     /// Returns `true` if it has items, and this program has neither sorted nor checked them.
     #[inline(never)]
     pub(super) fn has_other_order(&mut self) -> Result<bool> {
         let header = self.header()?;
-        Ok(header.root.len > 0 && header.order != self.pages.order)
+        Ok(header.root.len > 0 && header.order != self.order)
     }
 
     /// Reads all pages. Returns `true` if the items are sorted and counted correctly, and `fits` accepts each. The tree then has
     /// this program's order.
-    pub(super) fn check(&mut self, fits: impl Fn(&(S, V)) -> bool) -> Result<bool> {
+    pub(super) fn check(&mut self, mut fits: impl FnMut(&(S, V)) -> bool) -> Result<bool>
+    where
+        S: Ord,
+    {
         let header = self.header()?;
         if header.root.len == 0 {
             return Ok(true);
@@ -64,7 +67,8 @@ impl<K: Key, S: StateValue + Clone + Ord, V: StateValue> Tree<'_, K, S, V> {
                 }
                 Some(Page::Leaf(items)) => {
                     let sorting = previous.iter().chain(items.iter().map(|(sorting, _)| sorting));
-                    if !sorting.is_sorted_by(|one, next| one < next) || !items.iter().all(&fits) {
+                    if !sorting.is_sorted_by(|one, next| one < next) || !items.iter().all(&mut fits)
+                    {
                         return Ok(false);
                     }
                     items_seen += items.len();
@@ -77,7 +81,7 @@ impl<K: Key, S: StateValue + Clone + Ord, V: StateValue> Tree<'_, K, S, V> {
             return Ok(false);
         }
 
-        let checked = Header { order: self.pages.order, ..header };
+        let checked = Header { order: self.order, ..header };
         let name = self.name;
         self.key_pages()?.set_header(name, checked)?;
         Ok(true)

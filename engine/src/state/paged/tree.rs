@@ -74,7 +74,7 @@ pub struct Pages<K, S, V> {
     pub(super) limits: Limits,
     pub(in crate::state) table: PageTable<K, S, V>,
     /// Identifies the order of `S` in this program.
-    pub(super) order: u64,
+    order: u64,
     /// `true` if each build of the program may have another order.
     has_own_order: bool,
     /// The fewest items that a head with a tail can have now.
@@ -131,7 +131,7 @@ impl<K: Key, S: StateValue + Clone, V: StateValue> Pages<K, S, V> {
     /// Returns a tree of a key, which is empty at first.
     #[inline]
     pub fn tree<'a>(&'a mut self, key: &'a K, name: &'a [u32]) -> Tree<'a, K, S, V> {
-        Tree { pages: self, key, name }
+        Tree { order: self.order, pages: self, key, name }
     }
 
     /// Returns `true` if it is certain that no key has pages.
@@ -266,6 +266,8 @@ pub struct Tree<'a, K, S, V> {
     pub(super) pages: &'a mut Pages<K, S, V>,
     key: &'a K,
     pub(super) name: &'a [u32],
+    /// Identifies the order that its items should have.
+    pub(super) order: u64,
 }
 
 impl<K: Key, S: StateValue + Clone, V: StateValue> Tree<'_, K, S, V> {
@@ -318,9 +320,8 @@ impl<K: Key, S: StateValue + Clone, V: StateValue> Tree<'_, K, S, V> {
 
     fn root(&mut self) -> Result<Cursor<'_, K, S, V>> {
         let page_items = self.pages.limits.page;
-        let order = self.pages.order;
         let (pages, trail) = self.pages.open(self.key)?;
-        Cursor::at_root(pages, self.name, page_items, order, trail)
+        Cursor::at_root(pages, self.name, page_items, self.order, trail)
     }
 
     /// Returns the position after all items that are before a sought one. If the tree lacks that, it may be the end of a leaf.

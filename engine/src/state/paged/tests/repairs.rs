@@ -31,6 +31,8 @@ thread_local! {
     static ODD_ONE: Cell<u32> = const { Cell::new(u32::MAX) };
     /// `true` if it sorts that number first instead.
     static IS_ODD_ONE_FIRST: Cell<bool> = const { Cell::new(false) };
+    /// A number that it takes for 0.
+    static ALSO_ZERO: Cell<u32> = const { Cell::new(0) };
     static COMPARES_LAST_DIGIT: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -39,7 +41,11 @@ struct Id(u32);
 
 impl Id {
     fn rank(&self) -> (bool, u32) {
-        let number = if COMPARES_LAST_DIGIT.get() { self.0 % 10 } else { self.0 };
+        let number = match self.0 {
+            number if number == ALSO_ZERO.get() => 0,
+            number if COMPARES_LAST_DIGIT.get() => number % 10,
+            number => number,
+        };
         ((self.0 == ODD_ONE.get()) != IS_ODD_ONE_FIRST.get(), number)
     }
 }
@@ -195,6 +201,24 @@ fn keys_of_a_map_that_become_equal_hide_no_others() {
         assert_eq!(map.len(&key()), 3, "{step}");
     }
     COMPARES_LAST_DIGIT.set(false);
+}
+
+#[test]
+fn a_key_of_the_head_that_becomes_one_of_the_tail_counts_once() {
+    let mut old = states(&Clock::System);
+    let map = old.map("map").unwrap();
+    spill(&mut old);
+    (1..30).chain([0]).for_each(|number| _ = map.insert(&key(), Id(number), ()));
+    let saved = save(&mut old);
+
+    for number in 1..30 {
+        ALSO_ZERO.set(number);
+        let mut new = states(&Clock::System);
+        let map = new.map::<Id, ()>("map").unwrap();
+        load(&mut new, saved.clone());
+        assert_eq!(map.len(&key()), 29, "{number}");
+    }
+    ALSO_ZERO.set(0);
 }
 
 #[test]
