@@ -83,7 +83,8 @@ def operators() -> bool:
 
 def flink() -> bool:
     """Takes the best of three runs of each engine, in turns. Flink's time to plan and start a job is subtracted."""
-    peer = Flink()
+    # While its heap grows, Flink takes up to half as much time again.
+    peer = Flink("-Xms6g", "-XX:+AlwaysPreTouch")
     ratios: list[float] = []
     for name in ("top 10 of counts", "join of counts"):
         text = script(name, 1_000_000)

@@ -5,8 +5,10 @@ import subprocess
 import unittest
 from collections import Counter
 from pathlib import Path
+from random import Random
 from typing import Any
 
+import duckdb
 from engines import (
     HERE,
     PROGRAMS,
@@ -82,6 +84,49 @@ class LargeKeys(unittest.TestCase):
         run_through_kill(job, 200, *LITTLE_MEMORY)
         for query, output in outputs.items():
             self.assertEqual(applied(output), counted(expected[query]), query)
+
+    def test_a_top_forgets_rows_only_if_none_can_fall(self) -> None:
+        groups = "(SELECT k, count(*) c, min(v) lo, max(v) hi, sum(v) s FROM e GROUP BY k) q"
+        ranked = f"SELECT k, c FROM (SELECT k, c, ROW_NUMBER() OVER (PARTITION BY {{}} ORDER BY c DESC, k) n FROM {groups}) WHERE n <= 3"
+        rising = [
+            f"SELECT k, c FROM {groups} ORDER BY c DESC, k LIMIT 3",
+            f"SELECT k, c FROM {groups} WHERE k > 9 ORDER BY hi DESC NULLS LAST, lo NULLS LAST, k LIMIT 3",
+            ranked.format("MOD(k, 2)"),
+        ]
+        falling = [
+            f"SELECT k, c FROM {groups} ORDER BY c, k LIMIT 3",
+            f"SELECT k, c FROM {groups} ORDER BY lo NULLS FIRST, k LIMIT 3",
+            f"SELECT k, c FROM {groups} ORDER BY c DESC, hi NULLS LAST, k LIMIT 3",
+            f"SELECT k, c FROM {groups} ORDER BY s DESC NULLS LAST, k LIMIT 3",
+            f"SELECT k, c FROM {groups} WHERE c < 9 ORDER BY c DESC, k LIMIT 3",
+            f"SELECT c, count(*) n FROM {groups} GROUP BY c ORDER BY n DESC, c LIMIT 3",
+            ranked.format("MOD(c, 2)"),
+        ]
+
+        dice = Random(1)
+        text = "".join(f"{dice.randrange(60)},{dice.choice(['', dice.randrange(-99, 99)])}\n" for _ in range(600))
+        path = saved(text, "rows.csv")
+        table = f"CREATE TABLE e (k BIGINT, v BIGINT) {files(path, 'csv')}"
+        outputs = {query: folder() for query in rising + falling}
+        job = table + "".join(
+            f"CREATE TABLE o{number} (x BIGINT, y BIGINT) {files(output, 'debezium-json')} INSERT INTO o{number} {query};"
+            for number, (query, output) in enumerate(outputs.items())
+        )
+        run(job, "--parallelism=2")
+
+        peer = duckdb.connect()
+        peer.execute(f"CREATE TABLE e AS FROM read_csv('{path}', header = false, columns = {{k: BIGINT, v: BIGINT}})")
+        for query, output in outputs.items():
+            self.assertEqual(applied(output), counted(peer.execute(query).fetchall()), query)
+
+    def test_a_top_of_counts_stores_only_its_result(self) -> None:
+        rows = "".join(f"k{number},0,0,1000\n" for number in [*range(100), 99])
+        top = "SELECT k, count(*) c, max(v) FROM e GROUP BY k ORDER BY c DESC LIMIT 3"
+        savepoint = run_until(script(rows, top), ["[k99, 2, 0]"])
+
+        path = folder() / "rows.jsonl"
+        state("export", savepoint, "q1/order/entries", "--to", path)
+        self.assertEqual(len(json.loads(path.read_text())["value"]["content"]), 3)
 
     def test_maps_in_rust_are_exact_through_a_kill_and_a_rescale(self) -> None:
         for kind in ("sorted-state", "map-state"):

@@ -89,6 +89,24 @@ impl Program {
         self.sums.is_empty() && self.filters.is_empty() && self.keeps_columns()
     }
 
+    /// Returns `true` if it only chooses values, so that it can't fail, and gains nothing from a batch.
+    pub fn only_chooses(&self) -> bool {
+        let computes = self.outputs.iter().any(|output| matches!(output, Output::Compute(_)));
+        self.sums.is_empty() && self.filters.is_empty() && !computes
+    }
+
+    /// Replaces a row with its result. `computed` returns the value of the formula for an output.
+    #[inline]
+    pub fn choose(&self, row: &mut Row, mut computed: impl FnMut(usize) -> Value) {
+        let values = self.outputs.iter().enumerate().map(|(index, output)| match output {
+            Output::Move(column) => std::mem::take(&mut row[*column]),
+            Output::Copy(path) => path.read(row).clone(),
+            Output::Constant(value) => value.clone(),
+            Output::Compute(_) => computed(index),
+        });
+        *row = values.collect();
+    }
+
     fn keeps_columns(&self) -> bool {
         self.outputs.len() == self.inputs.len()
             && self
@@ -167,14 +185,7 @@ impl Program {
             .collect();
 
         for (_, row) in rows {
-            let values =
-                self.outputs.iter().zip(&mut computed).map(|(output, computed)| match output {
-                    Output::Move(column) => std::mem::take(&mut row[*column]),
-                    Output::Copy(path) => path.read(row).clone(),
-                    Output::Constant(value) => value.clone(),
-                    Output::Compute(_) => computed.next().unwrap_or_default(),
-                });
-            *row = values.collect();
+            self.choose(row, |output| computed[output].next().unwrap_or_default());
         }
     }
 

@@ -10,6 +10,7 @@ pub mod held_deletions;
 pub mod history;
 pub mod initial_content;
 pub mod join;
+pub mod join_order;
 pub mod latest;
 pub mod lifetimes;
 pub mod lookup;

@@ -5,6 +5,7 @@
 pub mod arrays;
 pub mod cast;
 pub mod decimal;
+mod items;
 pub mod layout;
 mod nested;
 mod read;

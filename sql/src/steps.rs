@@ -15,6 +15,7 @@ mod names;
 mod origins;
 mod output;
 mod reader;
+mod rising;
 mod scan;
 mod temporal;
 mod top;

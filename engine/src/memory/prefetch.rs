@@ -16,6 +16,14 @@ pub(crate) fn prefetch<T>(items: &[T]) {
     }
 }
 
+/// Asks for the first 64 bytes at an address, which may be in two lines.
+#[inline]
+pub fn prefetch_start<T>(start: *const T) {
+    let start = start.cast::<i8>();
+    prefetch_line(start);
+    prefetch_line(start.wrapping_add(LINE_BYTES - 1));
+}
+
 #[cfg(target_arch = "x86_64")]
 #[allow(unsafe_code)]
 #[inline(always)]

@@ -65,7 +65,7 @@ impl<B: StateValue> Versions<B> {
         key: &'a K,
         tails: &'a mut TimelinePages<K, B>,
     ) -> Result<Timeline<'a, K, B>> {
-        Timeline::new(&mut self.0, tails.tree(key, VERSIONS), &ByTime, ())
+        Timeline::new(&mut self.0, tails.tree(key, VERSIONS), ByTime, ())
     }
 
     fn insert<K: Key>(

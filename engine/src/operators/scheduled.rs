@@ -8,7 +8,7 @@ use crate::checkpoint::{Key, StateValue, StateVisitor};
 use crate::error::{Error, Result};
 use crate::operator::Progress;
 use crate::stage::{Collector, EmitBudget};
-use crate::state::{BackedTable, Timer, TimerQueue, Unseen};
+use crate::state::{BackedTable, KeyTable, Timer, TimerQueue, Unseen};
 use crate::time::Timestamp;
 
 /// Visits may load entries into memory, whose limit is enforced only between turns.
@@ -51,6 +51,18 @@ impl<K: Key, V: Entry> Scheduled<K, V> {
     #[inline]
     pub fn get(&mut self, hash: u64, key: &K) -> Result<Option<&V>> {
         self.entries.get(hash, key)
+    }
+
+    /// Returns the number of entries, or 0 if they can spill.
+    #[inline]
+    pub fn count_in_memory(&self) -> usize {
+        self.entries.in_memory().map_or(0, KeyTable::len)
+    }
+
+    /// Returns the entry that probably has this hash, and doesn't read it. That allows a prefetch.
+    #[inline]
+    pub fn guess(&self, hash: u64) -> Option<&(K, V)> {
+        self.entries.in_memory()?.guess(hash)
     }
 
     /// Applies a mark for these entries.

@@ -115,7 +115,7 @@ impl<K: Key, V: StateValue> BackedTable<K, V> {
 
     /// Returns the table if its entries can't spill.
     #[inline(always)]
-    pub(super) fn in_memory(&self) -> Option<&KeyTable<K, V>> {
+    pub(crate) fn in_memory(&self) -> Option<&KeyTable<K, V>> {
         match &self.untracked().0 {
             Kind::Memory(table) => Some(table),
             Kind::Cache(_) | Kind::Tracked(_) => None,

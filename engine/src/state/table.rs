@@ -68,6 +68,12 @@ impl<K: Hash + Eq, V> KeyTable<K, V> {
         self.entries.find(hash, |(k, _)| k == key).map(|(_, v)| v)
     }
 
+    /// Returns the entry that a lookup of this hash would compare first, and doesn't read it.
+    #[inline]
+    pub(crate) fn guess(&self, hash: u64) -> Option<&(K, V)> {
+        self.entries.iter_hash(hash).next()
+    }
+
     /// Returns the value of a key, to change it.
     #[inline]
     pub fn get_mut(&mut self, hash: u64, key: &K) -> Option<&mut V> {

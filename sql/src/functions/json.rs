@@ -13,7 +13,7 @@ pub fn register(functions: &mut Functions) {
         at_path(arguments, DataType::Utf8, |found| found.and_then(scalar).into())
     });
     functions.add("json_exists(text, text)", |arguments| {
-        at_path(arguments, DataType::Boolean, |found| Value::Bool(found.is_some()))
+        at_path(arguments, DataType::Boolean, |found| Value::from(found.is_some()))
     });
 }
 

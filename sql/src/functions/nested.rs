@@ -66,7 +66,7 @@ fn contains(arguments: Vec<Typed>) -> PlanResult<Typed> {
 
     Typed::by_row(vec![array, wanted], DataType::Boolean, |values| {
         Ok((!values[0].is_null())
-            .then(|| Value::Bool(values[0].items().contains(&values[1])))
+            .then(|| Value::from(values[0].items().contains(&values[1])))
             .into())
     })
 }

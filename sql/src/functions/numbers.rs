@@ -65,7 +65,7 @@ fn same_type(
     let one = 10_i128.pow(Digits::of(&data_type).scale as u32);
 
     Typed::strict(arguments, data_type.clone(), move |values| match &values[0] {
-        Value::Float(number) => Ok(of_float(number.0).into()),
+        Value::Float(number) => Ok(of_float(number.get()).into()),
         exact => decimal::fit(Some(of_exact(exact.digits(), one)), &data_type),
     })
 }
@@ -122,8 +122,8 @@ fn round(arguments: Vec<Typed>, rounding: Rounding) -> PlanResult<Typed> {
     };
 
     Typed::strict(arguments, result.clone(), move |values| match &values[0] {
-        Value::Float(number) if rounding == Rounding::Down => Ok(number.0.floor().into()),
-        Value::Float(number) if rounding == Rounding::Up => Ok(number.0.ceil().into()),
+        Value::Float(number) if rounding == Rounding::Down => Ok(number.get().floor().into()),
+        Value::Float(number) if rounding == Rounding::Up => Ok(number.get().ceil().into()),
         float @ Value::Float(_) => round_float(float, &result, places, rounding),
         exact => {
             let rounded = rounding.apply(decimal::wide(exact), scale - places);

@@ -33,7 +33,7 @@ fn compare(operands: Vec<Typed>, operator: Operator) -> PlanResult<Typed> {
 
     match of_floats {
         Some(holds) => Typed::strict(operands, DataType::Boolean, move |values| {
-            Ok(Value::Bool(holds(&values[0].float(), &values[1].float())))
+            Ok(Value::from(holds(&values[0].float(), &values[1].float())))
         }),
         None => native(&comparable(operands)?, operator, DataType::Boolean),
     }
@@ -112,7 +112,7 @@ fn comparable(values: Vec<Typed>) -> PlanResult<Vec<Typed>> {
         DataType::Null => value.cast(&DataType::Boolean),
         // Arrow tells -0 from 0, and one NaN from another.
         float if float.is_floating() => Typed::strict(vec![value], float, |values| {
-            Ok(Float(values[0].float()).canonical().into())
+            Ok(Float::from(values[0].float()).canonical().into())
         }),
         _ => Ok(value),
     };
@@ -225,7 +225,7 @@ pub fn negate(value: Typed) -> PlanResult<Typed> {
     }
 
     Typed::strict(vec![value], data_type.clone(), move |values| match &values[0] {
-        Value::Float(number) => Ok((-number.0).into()),
+        Value::Float(number) => Ok((-number.get()).into()),
         exact => decimal::fit(Some(-exact.digits()), &data_type),
     })
 }

@@ -14,7 +14,7 @@ pub fn register(functions: &mut Functions) {
     functions.add("like(text, text, text)", like);
     functions.add("regexp(text, text)", |arguments| {
         with_regex(arguments, Boolean, |regex, values| {
-            Ok(Value::Bool(regex.is_match(values[0].text())))
+            Ok(Value::from(regex.is_match(values[0].text())))
         })
     });
     functions.add("regexp_extract(text, text, integer?)", |arguments| {

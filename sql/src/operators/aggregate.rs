@@ -11,6 +11,7 @@ use tidegate::Result;
 use tidegate::operator::{StateParameters, StateVisitor};
 use tidegate::window::Aggregator;
 use tidegate_engine::aggregator::ValueSets;
+use tidegate_engine::memory::prefetch_start;
 use tidegate_engine::state::paged::Pages;
 
 /// The aggregates of one step, each with the slot of its accumulator.
@@ -238,6 +239,10 @@ impl Logic for Groups {
             context.emit(RowChange::new(before, result(&entry.content)));
         }
         Ok(())
+    }
+
+    fn prefetch(group: &Group) {
+        prefetch_start(group.accumulators.as_ptr());
     }
 
     fn fire(

@@ -63,6 +63,7 @@ impl FineTimes {
 pub struct Calc {
     program: Arc<Program>,
     is_identity: bool,
+    only_chooses: bool,
     pub columns: Fields,
     /// Its name, unless it only chooses columns.
     pub clause: Option<String>,
@@ -105,6 +106,7 @@ impl Calc {
     pub fn new(program: Program, columns: Fields, keys: usize, time: Option<EventTime>) -> Self {
         Calc {
             is_identity: program.is_identity(),
+            only_chooses: program.only_chooses(),
             program: Arc::new(program),
             clause: None,
             view: RowView { columns: columns.clone(), keys, skipped: 0 },
@@ -308,7 +310,10 @@ impl Operator<RowChange> for Calc {
             self.emit_gathered(out)?;
             return out.collect(at, change);
         }
-        if self.is_identity {
+        if self.only_chooses {
+            if !self.is_identity {
+                change.rows_mut().for_each(|row| self.program.choose(row, |_| Value::Null));
+            }
             return self.emit(at, change, out);
         }
         if self.split != self.splits.current() || self.rows.len() >= BATCH_ROWS {

@@ -147,7 +147,7 @@ impl History {
         tails: &'a mut Tails,
     ) -> Result<Versions<'a>> {
         let deletions = Deletions(tails.deletions.tree(key, &[]));
-        Timeline::new(&mut self.versions, tails.versions.tree(key, VERSIONS), &ByTime, deletions)
+        Timeline::new(&mut self.versions, tails.versions.tree(key, VERSIONS), ByTime, deletions)
     }
 
     /// Adds a version. A deletion has the time of its message, which says little about the times in rows. So it ends exactly

@@ -3,9 +3,10 @@
 //! A pair is emitted when its second row comes. An outer row without a partner is emitted when its time is over. If that never
 //! happens, it is emitted at once, and replaced by its first pair.
 
+use super::join_order::{JoinOrder, Rows, count_while, take};
 use super::lifetimes::{Lifetimes, Rule};
 use super::outliving::{after_joins, margin};
-use super::paged_rows::{Input, PagedRows, RowPages, find};
+use super::paged_rows::{Input, RowPages, find};
 use super::pairing::{Pairing, Side};
 use super::slots::Slots;
 use super::stateful::{CONTENT, Context, Logic, ROWS_AT_ONCE, Timed, Timing};
@@ -17,7 +18,6 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use tidegate::operator::{Either, StateVisitor};
 use tidegate::prelude::*;
-use tidegate_engine::state::paged::ListOrder;
 
 /// A join that stores the rows of both sides.
 #[derive(Clone)]
@@ -73,18 +73,10 @@ impl Bounds {
 /// A row of one side, with the number of pairs that it is in. That is only kept up to date on an outer side.
 #[derive(Serialize, Deserialize)]
 pub struct Stored {
-    time: Timestamp,
+    pub time: Timestamp,
     partners: u64,
     pub row: Row,
 }
-
-/// The rows of one key, each side in the order of their times.
-pub type Sides = [VecDeque<Stored>; 2];
-
-/// The way to each side in an entry.
-const WAYS: [&[u32]; 2] = [&[CONTENT, 0], &[CONTENT, 1]];
-
-type Rows<'a> = PagedRows<'a, Stored, ByTime>;
 
 impl AsRef<[Value]> for Stored {
     fn as_ref(&self) -> &[Value] {
@@ -92,31 +84,14 @@ impl AsRef<[Value]> for Stored {
     }
 }
 
-struct ByTime;
+/// The rows of one key, each side in the order of its times.
+pub type Sides = [VecDeque<Stored>; 2];
 
-impl ListOrder<Stored> for ByTime {
-    type Rank = Value;
-
-    fn rank(&self, stored: &Stored) -> Value {
-        Value::Time(stored.time.0)
-    }
-
-    fn compare_ranks(&self, one: &Value, other: &Value) -> Ordering {
-        one.int().cmp(&other.int())
-    }
-
-    fn compare(&self, one: &Stored, other: &Stored) -> Ordering {
-        one.time.cmp(&other.time)
-    }
-}
+/// The way to each side in an entry.
+const WAYS: [&[u32]; 2] = [&[CONTENT, 0], &[CONTENT, 1]];
 
 fn has_rows(entry: &Timed<Sides>, side: Side) -> bool {
     entry.content.as_ref().is_some_and(|sides| !sides[side].is_empty())
-}
-
-/// Returns the number of rows at the start whose times meet a condition.
-fn count_while(rows: &mut Rows<'_>, condition: impl Fn(Timestamp) -> bool) -> Result<usize> {
-    rows.partition_point(|time| condition(Timestamp(time.int())))
 }
 
 /// A change on its way through the rows of the other side. Neither of its versions is stored meanwhile.
@@ -145,10 +120,25 @@ impl Join {
         key: &'a Value,
         entry: &'a mut Timed<Sides>,
         pages: &'a mut RowPages<Stored>,
+        timing: Timing,
     ) -> Result<Rows<'a>> {
-        let input =
-            Input { way: WAYS[side], slots: &self.slots[side], retracts: self.retracts[side] };
-        pages.rows(key, &mut entry.content.get_or_insert_default()[side], input, &ByTime)
+        let order = self.order(side, timing);
+        let needs_index = self.retracts[side] && matches!(order, JoinOrder::ByTime);
+        let input = Input { way: WAYS[side], slots: &self.slots[side], needs_index };
+        pages.rows(key, &mut entry.content.get_or_insert_default()[side], input, order)
+    }
+
+    #[inline]
+    fn order(&self, side: Side, timing: Timing) -> JoinOrder<'_> {
+        let Timing::AtOnce { time_to_live } = timing else { return JoinOrder::ByTime };
+        let expires = time_to_live.is_some() && !self.never_expires[side];
+        let uses_times = expires || self.bounds.is_some() || self.lifetimes.has_limited(side);
+
+        if self.retracts[side] && !uses_times {
+            JoinOrder::ByFingerprint(&self.slots[side])
+        } else {
+            JoinOrder::ByTime
+        }
     }
 
     /// Returns for how long the rows of a side get partners, if they end at an exact time.
@@ -198,8 +188,16 @@ impl Join {
         row: &[Value],
         context: &Context,
     ) -> Result<Option<Stored>> {
+        rows.shorten_head()?;
+        let values = self.pairing.values(side, row);
+        if let JoinOrder::ByFingerprint(slots) = self.order(side, context.timing)
+            && rows.has_tail()
+        {
+            return take(rows, slots, values);
+        }
+
         let start = self.count_settled(rows, side, context)?;
-        let found = find(rows, self.pairing.values(side, row), start)?;
+        let found = find(rows, values, start)?;
         found.map(|index| rows.remove(index)).transpose()
     }
 
@@ -394,14 +392,21 @@ impl Logic for Join {
 
         let pages = &mut overflow.pages;
         let partners = if has_rows(entry, side.other()) {
-            self.partners(&mut self.rows(side.other(), key, entry, pages)?, side, context.time)?
+            self.partners(
+                &mut self.rows(side.other(), key, entry, pages, context.timing)?,
+                side,
+                context.time,
+            )?
         } else {
             0..0
         };
         let old = match &change.before {
-            Some(row) => {
-                self.remove(&mut self.rows(side, key, entry, pages)?, side, row, context)?
-            }
+            Some(row) => self.remove(
+                &mut self.rows(side, key, entry, pages, context.timing)?,
+                side,
+                row,
+                context,
+            )?,
             None => None,
         };
 
@@ -428,11 +433,15 @@ impl Logic for Join {
     ) -> Result {
         let Overflow { pages, matching: Some(matching) } = overflow else { return Ok(()) };
         let side = matching.side;
-        self.match_some(matching, &mut self.rows(side.other(), key, entry, pages)?, context)?;
+        self.match_some(
+            matching,
+            &mut self.rows(side.other(), key, entry, pages, context.timing)?,
+            context,
+        )?;
 
         context.is_unfinished = !matching.partners.is_empty();
         if let Some(new) = matching.new.take_if(|_| !context.is_unfinished) {
-            self.rows(side, key, entry, pages)?.insert(new, Ordering::Greater)?;
+            self.rows(side, key, entry, pages, context.timing)?.insert(new, Ordering::Greater)?;
         }
         self.schedule(entry, context);
         Ok(())
@@ -450,7 +459,7 @@ impl Logic for Join {
                 continue;
             }
 
-            let mut rows = self.rows(side, key, entry, &mut overflow.pages)?;
+            let mut rows = self.rows(side, key, entry, &mut overflow.pages, context.timing)?;
             for _ in 0..ROWS_AT_ONCE {
                 let is_over = |row: &Stored| {
                     self.due(side, row.time, context).is_some_and(|due| due <= context.reached)

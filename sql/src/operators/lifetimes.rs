@@ -53,6 +53,11 @@ impl Lifetimes {
         self.end(side, time).is_some_and(|end| end <= now)
     }
 
+    /// Returns `true` if the rows of a side have had a time to live in any run.
+    pub fn has_limited(&self, side: Side) -> bool {
+        self.periods.iter().any(|(_, rule)| rule.millis[side].is_some())
+    }
+
     /// Returns [`Rule::keeps_partners`] of the last rule under which rows ended.
     pub fn keeps_partners(&self) -> bool {
         let last = self.periods.iter().rfind(|(_, rule)| *rule != Rule::default());

@@ -8,9 +8,7 @@ use crate::row::Value;
 use std::collections::VecDeque;
 use tidegate::operator::StateVisitor;
 use tidegate::prelude::*;
-use tidegate_engine::state::paged::{
-    ListOrder, MAX_SCANNED_ITEMS, PagedList, Pages, Place, TailIndex, Tree,
-};
+use tidegate_engine::state::paged::{ListOrder, PagedList, Pages, Place, TailIndex, Tree};
 
 /// A fingerprint, and the place of its row.
 type Pointer = (u64, Place<Value>);
@@ -24,8 +22,8 @@ pub struct Input<'a> {
     /// The way to their head in an entry. Its last number tells the inputs of a step apart.
     pub way: &'static [u32],
     pub slots: &'a Slots,
-    /// Rows may be taken back.
-    pub retracts: bool,
+    /// Rows may be taken back, and their order doesn't lead to them.
+    pub needs_index: bool,
 }
 
 /// The tails of all keys, and their indexes.
@@ -47,7 +45,7 @@ impl<T: StateValue + AsRef<[Value]>> RowPages<T> {
         key: &'a Value,
         head: &'a mut VecDeque<T>,
         input: Input<'a>,
-        order: &'a O,
+        order: O,
     ) -> Result<PagedRows<'a, T, O>> {
         let index = RowIndex { pages: &mut self.indexes, key, input, name: [0; 3] };
         PagedList::new(head, self.tails.tree(key, input.way), order, index)
@@ -90,14 +88,18 @@ impl RowIndex<'_> {
         if self.tree().count()? > 0 {
             return Ok(true);
         }
-        self.pages.clear(self.key, &self.name[..1])?;
-        Ok(tail == 0 && self.input.retracts)
+        self.drop_all_versions()?;
+        Ok(tail == 0)
+    }
+
+    fn drop_all_versions(&mut self) -> Result {
+        self.pages.clear(self.key, &self.input.way[self.input.way.len() - 1..])
     }
 }
 
 impl<T: AsRef<[Value]>> TailIndex<Value, T> for RowIndex<'_> {
     fn add(&mut self, place: &Place<Value>, row: &T, before: usize) -> Result {
-        if self.follows(before)? {
+        if self.input.needs_index && self.follows(before)? {
             let pointer = (self.input.slots.fingerprint(row.as_ref()), place.clone());
             self.tree().insert_new(pointer, ())?;
         }
@@ -105,11 +107,15 @@ impl<T: AsRef<[Value]>> TailIndex<Value, T> for RowIndex<'_> {
     }
 
     fn remove(&mut self, place: Place<Value>, row: &T, before: usize) -> Result {
-        if self.follows(before)? {
+        if self.input.needs_index && self.follows(before)? {
             let pointer = (self.input.slots.fingerprint(row.as_ref()), place);
             self.tree().seek(|known| *known < pointer)?.remove()?;
         }
         Ok(())
+    }
+
+    fn clear(&mut self) -> Result {
+        self.drop_all_versions()
     }
 }
 
@@ -123,10 +129,6 @@ where
     T: StateValue + AsRef<[Value]>,
     O: ListOrder<T, Rank = Value>,
 {
-    if rows.head().len() > MAX_SCANNED_ITEMS {
-        rows.cut_head()?;
-    }
-
     let slots = rows.index.input.slots;
     let head = rows.head().len();
     let (earlier, later) = (0..start.min(head), start..head);

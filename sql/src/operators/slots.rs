@@ -6,7 +6,7 @@ use crate::row::{Row, Value};
 use std::hash::{Hash, Hasher};
 use tidegate::Result;
 use tidegate::operator::StateVisitor;
-use tidegate_engine::hash::KeyHasher;
+use tidegate_engine::hash::{KeyHasher, key_hash};
 
 /// The slots of one step's columns.
 #[derive(Clone)]
@@ -105,6 +105,15 @@ impl Slots {
             value.hash(&mut hasher);
         }
         hasher.finish()
+    }
+
+    /// Returns a [fingerprint](Slots::fingerprint) whose high bits depend only on the first column. That is usually the key of
+    /// a changing row, so both versions of an update are sorted into the same page. Checkpoints contain it.
+    pub fn clustered_fingerprint(&self, stored: &[Value]) -> u64 {
+        const LOW_BITS: u64 = (1 << 40) - 1;
+
+        let first = self.saved.iter().position(Option::is_some).and_then(|slot| stored.get(slot));
+        first.map_or(0, key_hash) & !LOW_BITS | self.fingerprint(stored) & LOW_BITS
     }
 
     /// Returns `true` if a change can take back a stored row. One from before an edit fits if the columns that it has do.

@@ -41,6 +41,16 @@ pub struct Sorting<'a> {
     pub tie: Ordering,
 }
 
+impl Sorting<'_> {
+    /// Returns `true` if the values of a new row come after a stored one, whatever the rule for ties.
+    pub fn is_behind(&self, values: &[Value], stored: &Row) -> bool {
+        let compare = |order: &Order| {
+            order.compare(&values[order.column], self.slots.get(stored, order.column))
+        };
+        first_difference(self.columns.iter().map(compare)).is_gt()
+    }
+}
+
 impl ListOrder<Row> for Sorting<'_> {
     type Rank = Value;
 

@@ -14,6 +14,7 @@ use tidegate::operator::{Clock, Keyed, Operator, Progress, Signal, StateParamete
 use tidegate::prelude::*;
 use tidegate_engine::checkpoint::marks::Mark;
 use tidegate_engine::hash::{KeyShare, key_hash};
+use tidegate_engine::memory::prefetch_start;
 use tidegate_engine::operators::{Entry, Scheduled};
 use tidegate_engine::stage::EmitBudget;
 use tidegate_engine::state::Unseen;
@@ -33,6 +34,11 @@ pub const LIMITS: Limits = if cfg!(test) { Limits::TINY } else { Limits::USUAL }
 
 /// The rows of a large key that a step handles before their results must leave.
 pub const ROWS_AT_ONCE: usize = if cfg!(test) { 3 } else { 1024 };
+
+/// The number of entries from which a table outgrows the processor's cache. Then a step gathers some rows, and has the
+/// processor load their entries side by side.
+const MANY_ENTRIES: usize = if cfg!(test) { 2 } else { 1 << 14 };
+const MAX_GATHERED_ROWS: usize = if cfg!(test) { 2 } else { 32 };
 
 /// The time at which a step emits. Times to live are in milliseconds.
 #[derive(Clone, Copy, PartialEq)]
@@ -85,6 +91,9 @@ pub trait Logic: Clone + Send + 'static {
         input: Self::Input,
         context: &mut Context,
     ) -> Result;
+
+    /// Asks the processor to load what [`Logic::add`] would read outside of the entry.
+    fn prefetch(_content: &Self::Content) {}
 
     /// Continues with a row that is [unfinished](Context::is_unfinished).
     fn proceed(
@@ -212,6 +221,8 @@ pub struct Stateful<L: Logic> {
     unfinished: Option<(u64, Value)>,
     unseen: Unseen<Value>,
     pub context: Context,
+    /// Rows whose entries will be loaded side by side; see [`MANY_ENTRIES`].
+    gathered: Vec<(Timestamp, Keyed<Value, L::Input>)>,
     /// Rows that wait until earlier results have left. One row of a join can have millions.
     waiting: VecDeque<(Timestamp, Keyed<Value, L::Input>)>,
     budget: EmitBudget,
@@ -246,6 +257,7 @@ impl<L: Logic> Stateful<L> {
                 is_unfinished: false,
                 rejects: Rejects::default(),
             },
+            gathered: Vec::new(),
             waiting: VecDeque::new(),
             budget: EmitBudget::default(),
             watermark: never,
@@ -294,6 +306,21 @@ impl<L: Logic> Stateful<L> {
         })??;
         self.unfinished = context.is_unfinished.then_some((hash, key));
         Ok(())
+    }
+
+    #[inline]
+    fn take(
+        &mut self,
+        at: Timestamp,
+        row: Keyed<Value, L::Input>,
+        out: &mut impl Collector<RowChange>,
+    ) -> Result {
+        if self.is_behind() {
+            self.waiting.push_back((at, row));
+            return Ok(());
+        }
+        self.add(at, row)?;
+        self.catch_up(out)
     }
 
     fn proceed(&mut self, hash: u64, key: Value) -> Result {
@@ -409,12 +436,26 @@ impl<L: Logic> Operator<Keyed<Value, L::Input>> for Stateful<L> {
         row: Keyed<Value, L::Input>,
         out: &mut C,
     ) -> Result {
-        if self.is_behind() {
-            self.waiting.push_back((at, row));
-            return Ok(());
+        if self.gathered.is_empty() && self.entries.count_in_memory() < MANY_ENTRIES {
+            return self.take(at, row, out);
         }
-        self.add(at, row)?;
-        self.catch_up(out)
+
+        self.gathered.push((at, row));
+        if self.gathered.len() < MAX_GATHERED_ROWS { Ok(()) } else { self.emit_gathered(out) }
+    }
+
+    fn emit_gathered<C: Collector<RowChange>>(&mut self, out: &mut C) -> Result {
+        let mut gathered = std::mem::take(&mut self.gathered);
+        let entries = || gathered.iter().filter_map(|(_, row)| self.entries.guess(row.hash));
+        entries().for_each(|entry| prefetch_start(entry));
+        for (key, entry) in entries() {
+            key.prefetch();
+            entry.content.iter().for_each(L::prefetch);
+        }
+
+        gathered.drain(..).try_for_each(|(at, row)| self.take(at, row, out))?;
+        self.gathered = gathered;
+        Ok(())
     }
 
     fn watermark<C: Collector<RowChange>>(

@@ -25,6 +25,8 @@ pub struct Top {
     pub prefers_newer: bool,
     /// Rows may be taken back, so those beyond the limit are kept to move up.
     pub retracts: bool,
+    /// No change deletes a row or moves it back. Then one beyond the limit can only move up by a change of its own.
+    pub only_rises: bool,
     /// Results end with their rank. Then a new row changes all that come after it.
     pub has_rank: bool,
     /// Its reader has the same key, and may have a row that this step has forgotten, or never had.
@@ -99,6 +101,7 @@ impl Top {
                     .find((start..end).rev().map(|place| (place, &*head[place])), values));
             }
         }
+        rows.shorten_head()?;
         find(rows, values, rows.len())
     }
 
@@ -130,10 +133,22 @@ impl Top {
             None => self.emit_shift(rows, &shift, context)?,
         }
 
-        while !self.retracts && rows.len() > self.limit {
-            rows.remove(rows.len() - 1)?;
+        if !self.retracts || self.only_rises {
+            // Older versions kept all rising rows, which may be millions.
+            for _ in (self.limit..rows.len()).take(ROWS_AT_ONCE) {
+                rows.remove(rows.len() - 1)?;
+            }
         }
         Ok(())
+    }
+
+    /// Returns `true` if it is plain from the head that a change concerns none of the rows that are kept.
+    fn stays_behind(&self, head: &Rows, change: &RowChange) -> bool {
+        let is_full = head.len() == self.limit && self.limit < LIMITS.head;
+        let may_skip = is_full && (!self.retracts || self.only_rises);
+        let last = head.back().filter(|_| may_skip);
+        last.zip(change.after.as_ref())
+            .is_some_and(|(last, new)| self.sorting().is_behind(&new[self.keys..], last))
     }
 
     fn emit_shift(&self, rows: &mut Sorted<'_>, shift: &Shift, context: &mut Context) -> Result {
@@ -255,11 +270,11 @@ impl Logic for Top {
         }
 
         let rows = entry.content.get_or_insert_default();
-        if context.emits_at_once() {
-            let input = Input { way: WAY, slots: &self.slots, retracts: self.retracts };
-            self.update(&mut pages.rows(key, rows, input, &self.sorting())?, &change, context)?;
-        } else {
+        if !context.emits_at_once() {
             self.gather(rows, &mut pages.tails.tree(key, WAY), change.row())?;
+        } else if !self.stays_behind(rows, &change) {
+            let input = Input { way: WAY, slots: &self.slots, needs_index: self.retracts };
+            self.update(&mut pages.rows(key, rows, input, self.sorting())?, &change, context)?;
         }
 
         entry.content.take_if(|rows| rows.is_empty());

@@ -89,9 +89,7 @@ fn numbers<T: ArrowPrimitiveType>(
 
 pub fn from_array(array: &dyn Array) -> Vec<Value> {
     match array.data_type() {
-        DataType::Boolean => {
-            array.as_boolean().iter().map(|value| value.map(Value::Bool).into()).collect()
-        }
+        DataType::Boolean => array.as_boolean().iter().map(Value::from).collect(),
         DataType::Utf8 => texts(array.as_string()),
         DataType::Binary => array.as_binary::<i32>().iter().map(Value::from).collect(),
         DataType::Int8 => values::<Int8Type>(array, |number| Value::Int(number.into())),

@@ -34,8 +34,8 @@ pub fn cast(value: &Value, from: &DataType, to: &DataType) -> ValueResult {
         (Value::Text(_), _, Binary) => Ok(value.bytes().into()),
         (Value::Text(text), ..) if to.is_integer() => text::parse(without_fraction(text), to),
         (Value::Text(text), ..) => text::parse(text, to),
-        (Value::Bool(value), ..) => cast(&Value::Int((*value).into()), &Int64, to),
-        (Value::Int(number), _, Boolean) => Ok(Value::Bool(*number != 0)),
+        (Value::Bool(_), ..) => cast(&Value::Int(value.is_true().into()), &Int64, to),
+        (Value::Int(number), _, Boolean) => Ok(Value::from(*number != 0)),
         (Value::Time(_) | Value::Micros(_), _, Time32(_)) => {
             Ok(Value::Time(value.int().rem_euclid(DAY_MILLIS)))
         }
@@ -78,13 +78,13 @@ fn cast_number(value: &Value, from: &DataType, to: &DataType) -> ValueResult {
         (Value::Int(number), Float64) => Ok((*number as f64).into()),
         (Value::Int(number), Float32) => Ok(f64::from(*number as f32).into()),
         (Value::Float(_), Float64) => Ok(value.clone()),
-        (Value::Float(number), Float32) => Ok(f64::from(number.0 as f32).into()),
+        (Value::Float(number), Float32) => Ok(f64::from(number.get() as f32).into()),
         // The way through text is the only one that rounds just once.
         (Value::Decimal(_), Float32 | Float64) | (Value::Float(_), Decimal128(..)) => {
             text::parse(&text::show(value, from, Style::Output), to)
         }
         (Value::Float(number), _) => {
-            decimal::fit(number.0.is_finite().then_some(number.0 as i128), to)
+            decimal::fit(number.get().is_finite().then_some(number.get() as i128), to)
         }
         (_, Decimal128(_, new_scale)) => decimal::fit(
             decimal::shift(decimal::wide(value), i32::from(*new_scale) - scale)

@@ -19,11 +19,11 @@ pub enum Style {
 pub fn show(value: &Value, data_type: &DataType, style: Style) -> String {
     match (value, data_type) {
         (Value::Null | Value::Unknown, _) => "NULL".to_owned(),
-        (Value::Bool(value), _) if style == Style::Cast => value.to_string().to_uppercase(),
-        (Value::Bool(value), _) => value.to_string(),
+        (Value::Bool(_), _) if style == Style::Cast => value.is_true().to_string().to_uppercase(),
+        (Value::Bool(_), _) => value.is_true().to_string(),
         (Value::Int(number), _) => number.to_string(),
-        (Value::Float(number), DataType::Float32) => show_float(number.0 as f32, style),
-        (Value::Float(number), _) => show_float(number.0, style),
+        (Value::Float(number), DataType::Float32) => show_float(number.get() as f32, style),
+        (Value::Float(number), _) => show_float(number.get(), style),
         (Value::Decimal(digits), _) => decimal::show(**digits, Digits::of(data_type).scale),
         (Value::Time(_) | Value::Micros(_), _) => show_time(value, data_type, style),
         (Value::Text(text), _) => text.to_string(),
@@ -109,7 +109,9 @@ pub fn parse_field(text: &str, data_type: &DataType) -> ValueResult {
     }
 
     match parse(text, data_type) {
-        Ok(Value::Float(number)) if has_overflowed(text, number.0) => Err(invalid(text, data_type)),
+        Ok(Value::Float(number)) if has_overflowed(text, number.get()) => {
+            Err(invalid(text, data_type))
+        }
         parsed => parsed,
     }
 }
@@ -119,7 +121,7 @@ pub fn parse(text: &str, data_type: &DataType) -> ValueResult {
     let value = match data_type {
         DataType::Utf8 => Some(text.into()),
         DataType::Int64 if let Ok(number) = word.parse() => Some(Value::Int(number)),
-        DataType::Boolean => parse_bool(word).map(Value::Bool),
+        DataType::Boolean => parse_bool(word).map(Value::from),
         DataType::Float32 => word.parse::<f32>().ok().map(|number| f64::from(number).into()),
         DataType::Float64 => word.parse::<f64>().ok().map(Value::from),
         DataType::Timestamp(..) | DataType::Date32 => {

@@ -1,17 +1,23 @@
 //! The value of one column. Its stored form and its hash must never change: add variants only at the end.
 
+use super::items::Items;
 use arcstr::ArcStr;
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
+use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
+use tidegate_engine::memory::prefetch_start;
 
 /// A value of any type.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+///
+/// Each variant holds one integer or pointer of 64 bits, so that the compiler passes a value in two registers. Otherwise it
+/// would go through the stack, and each move would stall on the write before it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub enum Value {
     #[default]
     Null,
-    Bool(bool),
+    Bool(Truth),
     Int(i64),
     Float(Float),
     /// The digits, without the point. The type has the scale.
@@ -21,7 +27,7 @@ pub enum Value {
     Text(ArcStr),
     Bytes(Arc<Vec<u8>>),
     /// An `ARRAY`, a `ROW`, or a key of several columns.
-    List(Arc<Vec<Value>>),
+    List(Items),
     /// Microseconds since 1970, for a `TIMESTAMP` between two milliseconds. Others are a `Time`, so each has one form.
     Micros(i64),
     /// A value that a step didn't store. Unlike `NULL`, it makes all that is computed from it unknown, too. Results show `NULL`.
@@ -44,7 +50,7 @@ impl Value {
     }
 
     pub fn list(items: impl IntoIterator<Item = Value>) -> Self {
-        Value::List(Arc::new(items.into_iter().collect()))
+        Value::List(Items::new(Vec::from_iter(items).into_iter()))
     }
 
     /// Returns the key for some columns. A single column needs no allocation.
@@ -52,7 +58,7 @@ impl Value {
         match columns {
             [] => Value::Null,
             [single] => single.clone(),
-            several => Value::List(Arc::new(several.to_vec())),
+            several => Value::List(Items::new(several.iter().cloned())),
         }
     }
 
@@ -63,7 +69,7 @@ impl Value {
 
     /// Turns `-0.0` into `0.0`, so that equal keys have the same text.
     pub fn without_negative_zero(self) -> Self {
-        if let Value::Float(number) = self { (number.0 + 0.0).into() } else { self }
+        if let Value::Float(number) = self { (number.get() + 0.0).into() } else { self }
     }
 
     pub fn is_null(&self) -> bool {
@@ -83,7 +89,21 @@ impl Value {
     pub fn cut_to_millis(&mut self) {
         match self {
             Value::Micros(_) => *self = Value::Time(self.int()),
-            Value::List(items) => Arc::make_mut(items).iter_mut().for_each(Value::cut_to_millis),
+            Value::List(items) => {
+                let mut items = items.to_vec();
+                items.iter_mut().for_each(Value::cut_to_millis);
+                *self = Value::list(items);
+            }
+            _ => {}
+        }
+    }
+
+    /// Asks the processor to load what a comparison would read.
+    #[inline]
+    pub fn prefetch(&self) {
+        match self {
+            Value::Text(text) => prefetch_start(text.as_ptr()),
+            Value::List(items) => items.prefetch(),
             _ => {}
         }
     }
@@ -108,7 +128,7 @@ impl Value {
 /// The plan has checked the types. So these return the content, and something empty for `NULL`.
 impl Value {
     pub fn is_true(&self) -> bool {
-        matches!(self, Value::Bool(true))
+        matches!(self, Value::Bool(Truth::True))
     }
 
     /// Returns an integer, or the milliseconds of a time.
@@ -129,7 +149,7 @@ impl Value {
 
     pub fn float(&self) -> f64 {
         match self {
-            Value::Float(Float(number)) => *number,
+            Value::Float(number) => number.get(),
             _ => 0.0,
         }
     }
@@ -165,6 +185,18 @@ impl Value {
 
 impl Value {
     #[inline(never)]
+    fn equals_any(&self, other: &Self) -> bool {
+        use Value::{List, Micros, Text, Time};
+
+        match (self, other) {
+            (Text(one), Text(other)) => one == other,
+            (List(one), List(other)) => one[..] == other[..],
+            (Time(_), Micros(_)) | (Micros(_), Time(_)) => false,
+            _ => self.compare_any(other).is_eq(),
+        }
+    }
+
+    #[inline(never)]
     fn compare_any(&self, other: &Self) -> Ordering {
         use Value::{Bool, Bytes, Decimal, Float, Int, List, Micros, Text, Time};
 
@@ -176,11 +208,23 @@ impl Value {
             (Decimal(one), Decimal(other)) => one.cmp(other),
             (Text(one), Text(other)) => one.cmp(other),
             (Bytes(one), Bytes(other)) => one.cmp(other),
-            (List(one), List(other)) => one.cmp(other),
+            (List(one), List(other)) => one[..].cmp(other),
             _ => self.kind().cmp(&other.kind()),
         }
     }
 }
+
+impl PartialEq for Value {
+    #[inline]
+    fn eq(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Value::Int(one), Value::Int(other)) => one == other,
+            _ => self.equals_any(other),
+        }
+    }
+}
+
+impl Eq for Value {}
 
 impl Ord for Value {
     /// A search of sorted state compares dozens of values, so integers need no call.
@@ -201,24 +245,37 @@ impl PartialOrd for Value {
 }
 
 impl Hash for Value {
+    #[inline]
     fn hash<H: Hasher>(&self, state: &mut H) {
         match self {
-            Value::Null | Value::Unknown => state.write_u64(u64::MAX),
-            Value::Bool(value) => state.write_u64(u64::from(*value)),
             Value::Int(number) | Value::Time(number) | Value::Micros(number) => {
                 state.write_i64(*number)
             }
+            Value::Null | Value::Unknown => state.write_u64(u64::MAX),
+            Value::Bool(truth) => state.write_u64(*truth as u64),
             Value::Float(number) => state.write_u64(number.canonical().to_bits()),
             Value::Decimal(digits) => state.write_i128(**digits),
             Value::Text(_) | Value::Bytes(_) => state.write(self.bytes()),
-            Value::List(items) => items.iter().for_each(|item| item.hash(state)),
+            Value::List(items) => hash_all(items, state),
         }
+    }
+}
+
+/// Keeps the recursion out of [`Value::hash`], which could not be inlined otherwise.
+#[inline(never)]
+fn hash_all(items: &[Value], state: &mut impl Hasher) {
+    items.iter().for_each(|item| item.hash(state));
+}
+
+impl From<bool> for Value {
+    fn from(is_true: bool) -> Self {
+        Value::Bool(is_true.into())
     }
 }
 
 impl From<f64> for Value {
     fn from(number: f64) -> Self {
-        Value::Float(Float(number))
+        Value::Float(number.into())
     }
 }
 
@@ -246,14 +303,51 @@ impl<T: Into<Value>> From<Option<T>> for Value {
     }
 }
 
-/// A float with one zero and one NaN, which is the greatest number.
-#[derive(Clone, Copy, Debug, Deserialize)]
-#[serde(transparent)]
-pub struct Float(pub f64);
+/// A `bool` of 64 bits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(from = "bool", into = "bool")]
+#[repr(u64)]
+pub enum Truth {
+    False,
+    True,
+}
+
+impl From<bool> for Truth {
+    fn from(is_true: bool) -> Self {
+        if is_true { Truth::True } else { Truth::False }
+    }
+}
+
+impl From<Truth> for bool {
+    fn from(truth: Truth) -> Self {
+        truth == Truth::True
+    }
+}
+
+/// The bits of a float with one zero and one NaN, which is the greatest number.
+#[derive(Clone, Copy, Deserialize)]
+#[serde(from = "f64")]
+pub struct Float(u64);
 
 impl Float {
+    pub fn get(self) -> f64 {
+        f64::from_bits(self.0)
+    }
+
     pub fn canonical(self) -> f64 {
-        if self.0.is_nan() { f64::from_bits(0x7ff8 << 48) } else { self.0 + 0.0 }
+        if self.get().is_nan() { f64::from_bits(0x7ff8 << 48) } else { self.get() + 0.0 }
+    }
+}
+
+impl From<f64> for Float {
+    fn from(number: f64) -> Self {
+        Float(number.to_bits())
+    }
+}
+
+impl fmt::Debug for Float {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.get().fmt(f)
     }
 }
 

@@ -43,18 +43,20 @@ impl Serialize for Cell<'_> {
 
         match (value, &column.data_type, rules.notation) {
             (Value::Null, ..) => rules.null_text.serialize(output),
-            (Value::Bool(value), ..) => output.serialize_bool(*value),
+            (Value::Bool(value), ..) => output.serialize_bool((*value).into()),
             (Value::Int(number), ..) => output.serialize_i64(*number),
             (Value::Text(text), ..) => output.serialize_str(text),
             (Value::Time(_) | Value::Micros(_), _, Notation::Json) if rules.has_iso_times => {
                 output.serialize_str(&as_text().replace(' ', "T"))
             }
             (_, _, Notation::Csv) => output.serialize_str(&as_text()),
-            (Value::Float(number), _, Notation::Json) if !number.0.is_finite() => {
+            (Value::Float(number), _, Notation::Json) if !number.get().is_finite() => {
                 output.serialize_str(&as_text())
             }
-            (Value::Float(number), DataType::Float32, _) => output.serialize_f32(number.0 as f32),
-            (Value::Float(number), ..) => output.serialize_f64(number.0),
+            (Value::Float(number), DataType::Float32, _) => {
+                output.serialize_f32(number.get() as f32)
+            }
+            (Value::Float(number), ..) => output.serialize_f64(number.get()),
             (Value::Decimal(_), _, Notation::Json) => {
                 RawValue::from_string(as_text()).map_err(S::Error::custom)?.serialize(output)
             }

@@ -31,6 +31,28 @@ pub struct AggregateStep {
     time: Option<Time>,
 }
 
+impl AggregateStep {
+    /// Returns `true` if its groups never lose a row.
+    pub(super) fn only_adds(&self) -> bool {
+        !self.input.traits.changes
+    }
+
+    /// Iterates over the results that a further row never moves back in an order.
+    pub(super) fn moving_forward(
+        &self,
+        ascends: bool,
+        has_nulls_first: bool,
+    ) -> impl Iterator<Item = Id> {
+        let moves_forward = move |bound: &&BoundCall| match bound.call.function {
+            Aggregate::Count => !ascends,
+            Aggregate::Max => !ascends && !has_nulls_first,
+            Aggregate::Min => ascends && !has_nulls_first,
+            _ => false,
+        };
+        self.calls.iter().filter(moves_forward).map(|bound| bound.result)
+    }
+}
+
 /// The operator that keeps the groups.
 enum Grouping {
     /// The engine's windows, in which a row is added once, however many of them it is in. They append their bounds.

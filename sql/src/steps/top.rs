@@ -260,6 +260,7 @@ impl Planner<'_> {
             .fixed("limit", selection.limit.map_or("none".to_owned(), |limit| limit.to_string()));
 
         let retracts = input.traits.changes;
+        let only_rises = self.only_rises(&input, &wanted, &selection.order);
         if retracts && selection.orders_result.is_none() {
             wanted.reader.counting = Counting::Yes;
         }
@@ -291,6 +292,7 @@ impl Planner<'_> {
             limit: selection.limit.unwrap_or(usize::MAX),
             prefers_newer: selection.prefers_newer,
             retracts,
+            only_rises,
             has_rank,
             passes_deletions: selection.orders_result.is_some(),
         };

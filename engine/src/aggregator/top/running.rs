@@ -4,13 +4,13 @@ use super::Top;
 use crate::aggregator::{Retract, Tails};
 use crate::checkpoint::{Key, StateValue, canonical};
 use crate::error::Result;
-use crate::state::paged::{ListOrder, MAX_SCANNED_ITEMS, PagedList, Place, Tree};
+use crate::state::paged::{ListOrder, PagedList, Place, Tree};
 use std::cmp::Ordering;
 use std::collections::VecDeque;
 
-type Rows<'a, G, T, F> = PagedList<'a, G, T, Top<F>, ()>;
+type Rows<'a, G, T, F> = PagedList<'a, G, T, &'a Top<F>, ()>;
 
-impl<T: StateValue + Clone, S: PartialOrd + 'static, F: Fn(&T) -> S> ListOrder<T> for Top<F> {
+impl<T: StateValue + Clone, S: PartialOrd + 'static, F: Fn(&T) -> S> ListOrder<T> for &Top<F> {
     /// A score can't be stored, and a tie needs the whole row.
     type Rank = T;
 
@@ -36,14 +36,12 @@ impl<F> Top<F> {
         change: impl FnOnce(&mut Rows<'_, G, T, F>) -> Result<R>,
     ) -> Result<R>
     where
-        Self: ListOrder<T, Rank = T>,
+        for<'a> &'a Self: ListOrder<T, Rank = T>,
     {
         let mut head = VecDeque::from(std::mem::take(first));
         let mut rows = PagedList::new(&mut head, tail, self, ())?;
         // The way back to a `Vec` may shift all rows.
-        if rows.head().len() > MAX_SCANNED_ITEMS {
-            rows.cut_head()?;
-        }
+        rows.shorten_head()?;
 
         let result = change(&mut rows);
         *first = head.into();
@@ -110,7 +108,8 @@ where
 
         self.change(first, tail, |rows| {
             // As above, an earlier program may have put the row elsewhere.
-            let expected = rows.partition_point(|known| self.compare(known, row).is_lt())?;
+            let expected =
+                rows.partition_point(|known| ListOrder::compare(&self, known, row).is_lt())?;
             for index in (expected..rows.len()).chain(0..expected) {
                 if canonical::encode(rows.item(index)?).ok() == bytes {
                     return rows.remove(index).map(|_| true);

@@ -57,8 +57,8 @@ impl<K: Key, A: StateValue, B: StateValue> Tails<K, A, B> {
         sides: &'a mut Sides<A, B>,
     ) -> Result<Lines<'a, K, A, B>> {
         Ok(Lines {
-            first: Timeline::new(&mut sides.first, self.first.tree(key, FIRST), &ByTime, ())?,
-            second: Timeline::new(&mut sides.second, self.second.tree(key, SECOND), &ByTime, ())?,
+            first: Timeline::new(&mut sides.first, self.first.tree(key, FIRST), ByTime, ())?,
+            second: Timeline::new(&mut sides.second, self.second.tree(key, SECOND), ByTime, ())?,
         })
     }
 

@@ -6,6 +6,7 @@ use crate::checkpoint::{Key, StateValue};
 use crate::error::Result;
 use std::cmp::Ordering;
 use std::collections::VecDeque;
+use std::num::NonZeroU64;
 use std::ops::Range;
 
 /// A long head is cut once an insertion has shifted more of its items, or a search would compare more.
@@ -27,6 +28,13 @@ pub trait ListOrder<T> {
 
     /// Compares two items as their ranks would, which it need not build.
     fn compare(&self, one: &T, other: &T) -> Ordering;
+
+    /// Returns a positive number if ranks have nothing to do with [`ListOrder::compare`], as hashes do. Then they sort only the
+    /// tail, and the head has any of the items. A tail that was sorted under another number is sorted again.
+    #[inline]
+    fn separate_ranks(&self) -> Option<NonZeroU64> {
+        None
+    }
 }
 
 /// Follows a tail, to find its items by something else than their rank. `before` is the length of the tail before a change.
@@ -36,6 +44,11 @@ pub trait TailIndex<R, T> {
 
     /// Hears of an item that has left.
     fn remove(&mut self, place: Place<R>, item: &T, before: usize) -> Result;
+
+    /// Hears that all items have left.
+    fn clear(&mut self) -> Result {
+        Ok(())
+    }
 }
 
 impl<R, T> TailIndex<R, T> for () {
@@ -53,7 +66,7 @@ pub struct PagedList<'a, K, T, O: ListOrder<T>, I> {
     head: &'a mut VecDeque<T>,
     tail: Tree<'a, K, Place<O::Rank>, T>,
     tail_len: usize,
-    order: &'a O,
+    order: O,
     /// The index of its tail.
     pub index: I,
 }
@@ -66,15 +79,44 @@ impl<'a, K: Key, T: StateValue, O: ListOrder<T>, I: TailIndex<O::Rank, T>>
     pub fn new(
         head: &'a mut VecDeque<T>,
         mut tail: Tree<'a, K, Place<O::Rank>, T>,
-        order: &'a O,
+        order: O,
         index: I,
     ) -> Result<Self> {
-        let tail_len = tail.count_after(head.len())?;
-        let mut list = PagedList { head, tail, tail_len, order, index };
-        if list.head.len() > list.tail.head_capacity() {
-            list.cut_head()?;
+        tail.order = order.separate_ranks().map_or(tail.order, NonZeroU64::get);
+        let may_have_tail = tail.may_follow(head.len());
+        let mut list = PagedList { head, tail, tail_len: 0, order, index };
+        if may_have_tail || list.head.len() > list.tail.head_capacity() {
+            list.open_tail()?;
         }
         Ok(list)
+    }
+
+    #[inline(never)]
+    fn open_tail(&mut self) -> Result {
+        let header = self.tail.header()?;
+        self.tail_len = header.root.len;
+        if self.tail_len > 0 && header.order != self.tail.order {
+            self.sort_again()?;
+        }
+
+        if self.head.len() > self.tail.head_capacity() {
+            self.cut_head()?;
+        }
+        Ok(())
+    }
+
+    #[cold]
+    fn sort_again(&mut self) -> Result {
+        let mut old = self.tail.detach()?;
+        self.tail_len = 0;
+        self.index.clear()?;
+
+        while let Some(items) = self.tail.take_leaf(&mut old)? {
+            for (_, item) in items {
+                self.insert(item, Ordering::Greater)?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the number of items.
@@ -85,6 +127,11 @@ impl<'a, K: Key, T: StateValue, O: ListOrder<T>, I: TailIndex<O::Rank, T>>
     /// Returns `true` if there is no item.
     pub fn is_empty(&self) -> bool {
         self.head.is_empty()
+    }
+
+    /// Returns `true` if the head isn't all of it.
+    pub fn has_tail(&self) -> bool {
+        self.tail_len > 0
     }
 
     /// Returns the first items.
@@ -159,7 +206,7 @@ impl<'a, K: Key, T: StateValue, O: ListOrder<T>, I: TailIndex<O::Rank, T>>
     pub fn insert(&mut self, item: T, tie: Ordering) -> Result<usize> {
         let is_before = |known: &T| self.order.compare(&item, known).then(tie).is_gt();
         let is_last = self.head.back().is_none_or(is_before);
-        if is_last && self.tail_len > 0 {
+        if self.tail_len > 0 && (is_last || self.order.separate_ranks().is_some()) {
             return Ok(self.head.len() + self.insert_into_tail(item, tie)?);
         }
 
@@ -197,6 +244,12 @@ impl<'a, K: Key, T: StateValue, O: ListOrder<T>, I: TailIndex<O::Rank, T>>
         Ok(index)
     }
 
+    /// Cuts a head that is too long for a search through all of its items.
+    #[inline]
+    pub fn shorten_head(&mut self) -> Result {
+        if self.head.len() > MAX_SCANNED_ITEMS { self.cut_head() } else { Ok(()) }
+    }
+
     /// Makes the head as short as it may be.
     #[cold]
     pub fn cut_head(&mut self) -> Result {
@@ -218,10 +271,44 @@ impl<'a, K: Key, T: StateValue, O: ListOrder<T>, I: TailIndex<O::Rank, T>>
         };
 
         if self.tail_len > 0 && self.head.len() < self.tail.pages.limits.head {
-            let next = self.remove_from_tail(0)?;
-            self.head.push_back(next);
+            self.move_up()?;
         }
         Ok(item)
+    }
+
+    fn move_up(&mut self) -> Result {
+        let next = self.remove_from_tail(0)?;
+        let index = match self.order.separate_ranks() {
+            Some(_) => self.head.partition_point(|known| self.order.compare(known, &next).is_le()),
+            None => self.head.len(),
+        };
+        self.head.insert(index, next);
+        Ok(())
+    }
+
+    /// Removes the first item of the tail that has this rank and meets a condition.
+    pub fn take_from_tail(
+        &mut self,
+        rank: &O::Rank,
+        is_wanted: impl Fn(&T) -> bool,
+    ) -> Result<Option<T>> {
+        let compare = |(known, _): &Place<O::Rank>| self.order.compare_ranks(known, rank);
+        let mut cursor = self.tail.seek(|known| compare(known).is_lt())?;
+
+        loop {
+            let index = cursor.index();
+            match cursor.items()?.first() {
+                None if index < self.tail_len => cursor = self.tail.at(index)?,
+                Some((place, item)) if compare(place).is_eq() && is_wanted(item) => break,
+                Some((place, _)) if compare(place).is_eq() => cursor = self.tail.at(index + 1)?,
+                _ => return Ok(None),
+            }
+        }
+
+        let (place, item) = cursor.remove()?;
+        self.index.remove(place, &item, self.tail_len)?;
+        self.tail_len -= 1;
+        Ok(Some(item))
     }
 
     /// Removes the first item if it meets a condition.

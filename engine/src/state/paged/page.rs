@@ -90,6 +90,7 @@ pub(in crate::state) struct Child {
     pub len: usize,
 }
 
+#[inline]
 pub(super) fn items_in(children: &[Child]) -> usize {
     children.iter().map(|child| child.len).sum()
 }

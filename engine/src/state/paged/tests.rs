@@ -178,7 +178,7 @@ fn check_list(actions: &[(u8, Do)]) -> Result {
     let (mut head, mut places, mut model) = (VecDeque::new(), BTreeMap::new(), Vec::<Item>::new());
 
     for (number, (side, action)) in actions.iter().copied().enumerate() {
-        let mut list = PagedList::new(&mut head, pages.tree(&0, &[]), &ByRank, &mut places)?;
+        let mut list = PagedList::new(&mut head, pages.tree(&0, &[]), ByRank, &mut places)?;
         match action {
             Do::Insert(rank) | Do::Update(rank) => {
                 let item = (rank / 8, number);
@@ -209,7 +209,7 @@ fn check_list(actions: &[(u8, Do)]) -> Result {
         }
     }
 
-    let mut list = PagedList::new(&mut head, pages.tree(&0, &[]), &ByRank, &mut places)?;
+    let mut list = PagedList::new(&mut head, pages.tree(&0, &[]), ByRank, &mut places)?;
     for item in model {
         assert_eq!(list.pop_front_if(|_| true)?, Some(item));
     }

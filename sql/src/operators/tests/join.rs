@@ -343,6 +343,61 @@ fn a_row_in_its_margin_keeps_its_pairs_when_an_equal_one_is_deleted() {
 }
 
 #[test]
+fn the_rows_of_a_large_key_end_in_order_once_they_get_a_time_to_live() {
+    let of = |value| row(&[Some(1), Some(value)]);
+    let join = Join { expiry: Expiry::Swept, ..join([false; 2], None) };
+    let mut step = Step::new(join, AT_ONCE);
+
+    // A row's value is its second. The deletions move rows from the tail into the head.
+    for second in 0..40 {
+        push(&mut step, 0, Side::Left, RowChange::insert(of(second)));
+        step.harness.advance(Duration::from_secs(1)).unwrap();
+    }
+    for second in [0, 1, 30] {
+        push(&mut step, 0, Side::Left, RowChange::delete(of(second)));
+    }
+
+    resume(&mut step, 40_000, Some(20_500));
+    push(&mut step, 0, Side::Left, RowChange::delete(of(31)));
+    step.harness.advance(Duration::from_millis(300)).unwrap();
+
+    resume(&mut step, 41_000, None);
+    push(&mut step, 0, Side::Left, RowChange::delete(of(32)));
+    push(&mut step, 0, Side::Right, RowChange::insert(of(7)));
+
+    let left = (20..30).chain(33..40);
+    assert_eq!(step.result(), sorted(left.map(|second| vec![Some(second), Some(7)])));
+    let states = step.harness.save().unwrap().states;
+    assert!(
+        states.iter().all(|state| !state.name.starts_with("$index") || state.data.bytes() == 0)
+    );
+}
+
+#[test]
+fn the_rows_of_a_large_key_are_found_after_each_edit_of_the_columns() {
+    let mut step = Step::new(join([false; 2], None), AT_ONCE);
+    let of = |value: i64, width: usize| {
+        row(&Vec::from_iter(std::iter::once(Some(1)).chain(vec![Some(value / 2); width])))
+    };
+
+    // Each run deletes half of the rows that the one before it has stored. Each two rows are equal.
+    for (start, width) in [(0, 2), (20, 1), (40, 3), (60, 1)] {
+        step.operator.logic.slots[Side::Left] = slots(width);
+        step.operator.logic.pairing.widths[Side::Left] = width;
+        step.restart();
+
+        for value in start..start + 20 {
+            let old = (start > 0 && value % 2 == 0).then(|| of(value - 20, width));
+            push(&mut step, 0, Side::Left, RowChange::new(old, Some(of(value, width))));
+        }
+    }
+    push(&mut step, 0, Side::Right, RowChange::insert(of(14, 1)));
+
+    let left = (0..80).filter(|value| *value >= 60 || value % 2 == 1);
+    assert_eq!(step.result(), sorted(left.map(|value| vec![Some(value / 2), Some(7)])));
+}
+
+#[test]
 fn a_row_meets_its_many_partners_as_there_is_room() {
     const PARTNERS: i64 = 3000;
     let of = |value| row(&[Some(1), Some(value)]);

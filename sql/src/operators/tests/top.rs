@@ -25,6 +25,7 @@ fn top(limit: usize) -> Top {
         limit,
         prefers_newer: false,
         retracts: true,
+        only_rises: false,
         has_rank: false,
         passes_deletions: false,
     }
@@ -54,6 +55,32 @@ proptest! {
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
+
+    #[test]
+    fn rising_rows_need_none_beyond_the_limit(
+        raises in proptest::collection::vec((0..12_usize, 0..3_i64), 0..80),
+        limit in 1..6_usize,
+        has_rank: bool,
+    ) {
+        // The first run keeps all rows, as older versions did.
+        let mut step = Step::new(Top { has_rank, ..top(limit) }, AT_ONCE);
+        let mut counts = BTreeMap::new();
+        let numbers = |count: i64| vec![Some(0), Some(count)];
+
+        for (number, (group, raise)) in raises.into_iter().enumerate() {
+            if number == 20 {
+                step.operator.logic.only_rises = true;
+                step.restart();
+            }
+            let old = counts.get(&group).copied();
+            let new = old.unwrap_or(0) + raise;
+            counts.insert(group, new);
+            step.push(0, Value::Null, RowChange::new(old.map(|old| row(&numbers(old))), Some(row(&numbers(new)))));
+
+            let table = Vec::from_iter(counts.values().copied().map(numbers));
+            prop_assert_eq!(step.result(), sorted(greatest(&table, limit, has_rank)));
+        }
+    }
 
     #[test]
     fn merged_runs_are_a_stable_sort(rows in tied_rows(), prefers_newer: bool) {

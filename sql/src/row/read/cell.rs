@@ -212,7 +212,7 @@ impl<'de> Visitor<'de> for Cell<'_> {
 
     fn visit_bool<E: Error>(self, value: bool) -> Result<Value, E> {
         if self.column.data_type == DataType::Boolean {
-            Ok(Value::Bool(value))
+            Ok(value.into())
         } else {
             self.visit_str(&value.to_string())
         }
