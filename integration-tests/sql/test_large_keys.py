@@ -13,6 +13,7 @@ from engines import (
     HERE,
     PROGRAMS,
     applied,
+    attempt,
     counted,
     files,
     folder,
@@ -121,12 +122,19 @@ class LargeKeys(unittest.TestCase):
 
     def test_a_top_of_counts_stores_only_its_result(self) -> None:
         rows = "".join(f"k{number},0,0,1000\n" for number in [*range(100), 99])
-        top = "SELECT k, count(*) c, max(v) FROM e GROUP BY k ORDER BY c DESC LIMIT 3"
+        top = "SELECT k, count(*) c, 0 FROM e GROUP BY k ORDER BY c DESC LIMIT 3"
         savepoint = run_until(script(rows, top), ["[k99, 2, 0]"])
 
         path = folder() / "rows.jsonl"
         state("export", savepoint, "q1/order/entries", "--to", path)
         self.assertEqual(len(json.loads(path.read_text())["value"]["content"]), 3)
+
+        # A column that can fail is accepted until bad rows are skipped, even if that comes in a later run.
+        edited = script("new,0,0,1000\n" * 3, top.replace("c, 0", "c, 100 / count(*)"))
+        savepoint = run_until(edited, ["[new, 3, 33]"], f"--restore={savepoint}")
+        skipping = f"SET 'table.exec.on-error' = 'dead-letters'; {edited}"
+        refused = attempt(skipping, f"--restore={savepoint}", f"--checkpoint-dir={folder()}")
+        self.assertIn("has kept only its first rows", refused.stderr)
 
     def test_maps_in_rust_are_exact_through_a_kill_and_a_rescale(self) -> None:
         for kind in ("sorted-state", "map-state"):

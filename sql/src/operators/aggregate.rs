@@ -2,7 +2,7 @@
 
 use super::accumulator::{Accumulator, Call};
 use super::slots::Slots;
-use super::stateful::{CONTENT, Context, ENTRIES, LIMITS, Logic, Timed};
+use super::stateful::{CONTENT, Content, Context, ENTRIES, LIMITS, Logic, Timed};
 use crate::functions::aggregates::Aggregate;
 use crate::row::{Row, RowChange, Value};
 use serde::{Deserialize, Serialize};
@@ -139,6 +139,8 @@ pub struct Group {
     rows: u64,
     pub accumulators: Box<[Accumulator]>,
 }
+
+impl Content for Group {}
 
 /// The position of the accumulators in a [`Group`].
 const ACCUMULATORS: u32 = 1;

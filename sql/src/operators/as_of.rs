@@ -6,7 +6,7 @@ use super::history::{History, Tails};
 use super::initial_content::BEGUN;
 use super::pairing::{Pairing, Side};
 use super::slots::Slots;
-use super::stateful::{Context, Logic, ROWS_AT_ONCE, Timed};
+use super::stateful::{Content, Context, Logic, ROWS_AT_ONCE, Timed};
 use crate::row::{Row, RowChange, Value};
 use tidegate::operator::{Either, StateVisitor};
 use tidegate::prelude::*;
@@ -90,6 +90,8 @@ impl AsOf {
         self.slots[side].store(self.pairing.values(side, row))
     }
 }
+
+impl Content for History {}
 
 impl Logic for AsOf {
     type Input = Either<RowChange, RowChange>;

@@ -9,7 +9,7 @@ use super::outliving::{after_joins, margin};
 use super::paged_rows::{Input, RowPages, find};
 use super::pairing::{Pairing, Side};
 use super::slots::Slots;
-use super::stateful::{CONTENT, Context, Logic, ROWS_AT_ONCE, Timed, Timing};
+use super::stateful::{CONTENT, Content, Context, Logic, ROWS_AT_ONCE, Timed, Timing};
 use crate::calc::Numbered;
 use crate::row::{Row, RowChange, Value};
 use serde::{Deserialize, Serialize};
@@ -86,6 +86,15 @@ impl AsRef<[Value]> for Stored {
 
 /// The rows of one key, each side in the order of its times.
 pub type Sides = [VecDeque<Stored>; 2];
+
+impl Content for Sides {
+    /// An export appends each tail to its head, also one that is [sorted by fingerprints](JoinOrder::ByFingerprint).
+    fn put_in_order(&mut self) {
+        for rows in self {
+            rows.make_contiguous().sort_by_key(|stored| stored.time);
+        }
+    }
+}
 
 /// The way to each side in an entry.
 const WAYS: [&[u32]; 2] = [&[CONTENT, 0], &[CONTENT, 1]];

@@ -1,7 +1,7 @@
 //! Keeps the rows of a table that is read as upserts, and adds the old version to each change.
 
 use super::slots::Slots;
-use super::stateful::{Context, Logic, Timed, Timing};
+use super::stateful::{Content, Context, Logic, Timed, Timing};
 use crate::row::{Row, RowChange, Value};
 use tidegate::Result;
 use tidegate::operator::StateVisitor;
@@ -55,6 +55,8 @@ impl Latest {
         may_exist.then(|| guessed.cloned().collect())
     }
 }
+
+impl Content for Row {}
 
 impl Logic for Latest {
     type Input = RowChange;

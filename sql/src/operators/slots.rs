@@ -102,7 +102,7 @@ impl Slots {
         let mut hasher = KeyHasher::default();
         hasher.write_usize(stored.len());
         for (value, _) in stored.iter().zip(&self.saved).filter(|(_, name)| name.is_some()) {
-            value.hash(&mut hasher);
+            add_to_fingerprint(value, &mut hasher);
         }
         hasher.finish()
     }
@@ -139,5 +139,37 @@ impl Slots {
             best = best.max(Some((stored.len(), index)));
         }
         best.map(|(_, index)| index)
+    }
+}
+
+/// Unlike the hash of a key, this tells `NULL` from -1, and lists by their lengths. A search visits all rows that collide.
+fn add_to_fingerprint(value: &Value, hasher: &mut KeyHasher) {
+    const UNLIKELY_NUMBER: u64 = 0x8d1f_53a7_c96e_04b3;
+
+    match value {
+        Value::Null | Value::Unknown => hasher.write_u64(UNLIKELY_NUMBER),
+        Value::List(items) => {
+            hasher.write_usize(items.len());
+            items.iter().for_each(|item| add_to_fingerprint(item, hasher));
+        }
+        _ => value.hash(hasher),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn usual_rows_have_different_fingerprints() {
+        let [null, minus_one] = [Value::Null, Value::Int(-1)];
+        let lists = [&[][..], std::slice::from_ref(&null), std::slice::from_ref(&minus_one)];
+        let lists = lists.map(|items| Value::list(items.to_vec()));
+        let values = [&[null.clone(), minus_one.clone()][..], &lists].concat();
+
+        let slots = Slots::new(vec!["a".to_owned(), "b".to_owned()]);
+        let rows = values.iter().flat_map(|a| values.iter().map(|b| [a.clone(), b.clone()]));
+        assert_eq!(BTreeSet::from_iter(rows.map(|row| slots.fingerprint(&row))).len(), 25);
     }
 }

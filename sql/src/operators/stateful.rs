@@ -4,7 +4,7 @@ use super::initial_content::BEGUN;
 use super::outliving::{SweepPause, after_joins};
 use super::rejects::Rejects;
 use crate::row::{Row, RowChange, Value};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
@@ -79,7 +79,7 @@ impl fmt::Display for Timing {
 /// The work of one kind of step, on the entry of one key.
 pub trait Logic: Clone + Send + 'static {
     type Input: Send + 'static;
-    type Content: StateValue + Send;
+    type Content: Content;
     /// The state of large keys beside their entries.
     type Overflow: Default + Send;
 
@@ -137,11 +137,32 @@ pub trait Logic: Clone + Send + 'static {
     }
 }
 
+/// The state that a step has for one key.
+pub trait Content: StateValue + Send {
+    /// Restores an order that `tidegate state` doesn't know. It follows each decoding.
+    fn put_in_order(&mut self) {}
+}
+
 /// The entry of one key, and the time at which its step wants to see it again.
 #[derive(Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct Timed<T> {
     pub due: Option<Timestamp>,
     pub content: Option<T>,
+}
+
+impl<T: Serialize> Serialize for Timed<T> {
+    fn serialize<S: Serializer>(&self, output: S) -> Result<S::Ok, S::Error> {
+        Timed::serialize(self, output)
+    }
+}
+
+impl<'de, T: Content> Deserialize<'de> for Timed<T> {
+    fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
+        let mut entry = Timed::<T>::deserialize(input)?;
+        entry.content.iter_mut().for_each(T::put_in_order);
+        Ok(entry)
+    }
 }
 
 impl<T> Default for Timed<T> {
@@ -150,7 +171,7 @@ impl<T> Default for Timed<T> {
     }
 }
 
-impl<T: StateValue> Entry for Timed<T> {
+impl<T: Content> Entry for Timed<T> {
     type Setting = ();
 
     fn due(&self, (): ()) -> Option<Timestamp> {

@@ -4,7 +4,7 @@ use super::paged_rows::{Input, PagedRows, RowPages, find};
 use super::runs::{self, Merge, Runs};
 use super::slots::Slots;
 use super::sorting::{Order, Sorting};
-use super::stateful::{CONTENT, Context, LIMITS, Logic, ROWS_AT_ONCE, Timed, Timing};
+use super::stateful::{CONTENT, Content, Context, LIMITS, Logic, ROWS_AT_ONCE, Timed, Timing};
 use crate::row::{Row, RowChange, Value};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, VecDeque};
@@ -35,6 +35,8 @@ pub struct Top {
 
 type Rows = VecDeque<Row>;
 type Sorted<'a> = PagedRows<'a, Row, Sorting<'a>>;
+
+impl Content for Rows {}
 
 /// The rows of large keys. They are sorted if the step emits at once, and else in [runs].
 #[derive(Default)]

@@ -5,14 +5,14 @@ use crate::operators::aggregate::{Aggregates, Group};
 use crate::operators::history::History;
 use crate::operators::join::Sides;
 use crate::operators::slots::Slots;
-use crate::operators::stateful::Timed;
+use crate::operators::stateful::{self, Timed};
 use crate::operators::windows::Shape;
 use crate::plan::{Flow, Node};
 use crate::row::text::{self, Style};
 use crate::row::types::{self, TIMESTAMP};
 use crate::row::{Row, Value};
 use arrow::datatypes::{DataType, FieldRef};
-use serde::de::DeserializeOwned;
+use std::collections::VecDeque;
 use tidegate::{Error, Result};
 use tidegate_engine::checkpoint::codec::decode_from;
 use tidegate_engine::job::StateView;
@@ -105,7 +105,7 @@ impl StateTable {
                     .map(|(start, end, .., stored)| results(&[start, end], calls, &stored))
                     .collect()
             }
-            Content::Top => content::<Vec<Row>>(bytes)?
+            Content::Top => content::<VecDeque<Row>>(bytes)?
                 .iter()
                 .flatten()
                 .map(|row| load(row, places[0]))
@@ -243,7 +243,7 @@ fn join_rows(
     left.chain(right).collect()
 }
 
-fn content<T: DeserializeOwned>(bytes: &[u8]) -> Result<Option<T>> {
+fn content<T: stateful::Content>(bytes: &[u8]) -> Result<Option<T>> {
     Ok(decode_from::<Timed<T>>(bytes)?.0.content)
 }
 

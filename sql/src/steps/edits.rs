@@ -24,7 +24,7 @@ use tidegate_engine::checkpoint::{Effect, SavedParameters};
 const AGGREGATE: &str = "type in ";
 const TABLE: &str = "table";
 const RESULT: &str = "result";
-const NEW_JOB: &str = "start a new job with a new target";
+pub const NEW_JOB: &str = "start a new job with a new target";
 
 /// The part of its input's past on which the results of a step depend.
 #[derive(Clone, Copy, PartialEq)]
@@ -41,7 +41,7 @@ pub fn of_kind(kind: &str, timing: Timing) -> StateParameters {
 
 impl Planner<'_> {
     /// Returns parameters that compare those which a step had with its present form.
-    fn review(
+    pub(super) fn review(
         &self,
         demand: &Demand,
         review: impl Fn(&SavedParameters) -> Vec<Effect> + Send + Sync + 'static,

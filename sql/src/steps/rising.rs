@@ -1,14 +1,20 @@
 //! Finds the top N whose rows can only move forward, such as one of running counts. It needs no rows beyond its limit.
 
 use super::columns::{ids_in, reference};
-use super::flow::Wanted;
+use super::edits::NEW_JOB;
+use super::flow::{Demand, Wanted};
 use super::{Planner, Relation, Step};
 use datafusion_expr::{Expr, SortExpr};
+use tidegate::operator::StateParameters;
+use tidegate_engine::checkpoint::Effect;
+
+/// The parameter that tells which rows a step has kept, and its values.
+const KEPT: &str = "kept rows";
+const FIRST: &str = "the first";
+const ALL: &str = "all";
 
 impl Planner<'_> {
     /// Returns `true` if no change of `input` deletes a row, gives it another key, or moves it back in an order.
-    ///
-    /// No edit of the query can change that later, since the key, the order and the conditions of such a step are fixed.
     pub(super) fn only_rises(&self, input: &Relation, wanted: &Wanted, order: &[SortExpr]) -> bool {
         let Step::Aggregate(step) = &*input.step else { return false };
         let Some(groups) = input.traits.key.as_ref().filter(|_| step.only_adds()) else {
@@ -29,5 +35,25 @@ impl Planner<'_> {
             && wanted.values.iter().all(|value| is_constant(value) || never_fails(value))
             && order.iter().any(rises)
             && order.iter().all(|sort| is_constant(&sort.expr) || rises(sort))
+    }
+
+    /// Returns the parameter of a top N of changing rows. Its key, order and conditions are fixed, but an edit may add a column
+    /// that can fail. That does no harm as long as a failure stops the job.
+    pub(super) fn kept_rows(&self, demand: &Demand, only_rises: bool) -> StateParameters {
+        let parameters = StateParameters::default();
+        if only_rises {
+            return parameters.changeable(KEPT, FIRST, |_| true);
+        }
+        if self.settings.dead_letters.is_none() {
+            return parameters.inherited(KEPT, ALL, ALL);
+        }
+
+        parameters.changeable(KEPT, ALL, |_| true).and(self.review(demand, |saved| {
+            let loss = saved.get(KEPT).filter(|kept| *kept == FIRST).map(|_| Effect::Loss {
+                what: "has kept only its first rows, so none could move up for a row whose sum or computed column fails".to_owned(),
+                way_out: format!("compute that column after the limit, set 'table.exec.on-error' to 'fail', {NEW_JOB}"),
+            });
+            loss.into_iter().collect()
+        }))
     }
 }

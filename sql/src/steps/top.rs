@@ -246,7 +246,7 @@ impl Planner<'_> {
         }
         let compared = self.compared_in(&input, &wanted);
         let sorted: Vec<_> = order.iter().map(|part| reference(layout[part.column])).collect();
-        let parameters = of_kind("top N", timing)
+        let mut parameters = of_kind("top N", timing)
             .and(self.step_parameters(
                 demand,
                 &input.traits.sources,
@@ -263,6 +263,7 @@ impl Planner<'_> {
         let only_rises = self.only_rises(&input, &wanted, &selection.order);
         if retracts && selection.orders_result.is_none() {
             wanted.reader.counting = Counting::Yes;
+            parameters = parameters.and(self.kept_rows(demand, only_rises));
         }
         wanted.reader.is_new_order = selection.orders_result == Some(Ordered::Changes);
         if timing.expires()

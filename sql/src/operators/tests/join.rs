@@ -1,12 +1,15 @@
 //! Joins against nested loops.
 
 use super::*;
-use crate::operators::join::{Bounds, Expiry, Join};
+use crate::operators::join::{Bounds, Expiry, Join, Sides};
 use crate::operators::lifetimes::Lifetimes;
 use crate::operators::pairing::{Pairing, Side};
+use crate::operators::stateful::Timed;
 use std::sync::Arc;
 use std::time::Duration;
 use tidegate::operator::Either;
+use tidegate::prelude::Timestamp;
+use tidegate_engine::checkpoint::codec::{decode, encode};
 
 pub(super) fn join(is_outer: [bool; 2], bounds: Option<Bounds>) -> Join {
     let pairing =
@@ -395,6 +398,16 @@ fn the_rows_of_a_large_key_are_found_after_each_edit_of_the_columns() {
 
     let left = (0..80).filter(|value| *value >= 60 || value % 2 == 1);
     assert_eq!(step.result(), sorted(left.map(|value| vec![Some(value / 2), Some(7)])));
+}
+
+#[test]
+fn imported_rows_are_sorted_by_their_times() {
+    let rows = [3_i64, 1, 2].map(|time| (Timestamp(time), 0_u64, row(&[])));
+    let imported = (None::<Timestamp>, Some([rows.to_vec(), Vec::new()]));
+
+    let entry: Timed<Sides> = decode(&encode(&imported).unwrap()).unwrap();
+    let [left, _] = entry.content.unwrap();
+    assert!(left.iter().map(|stored| stored.time.0).eq(1..=3));
 }
 
 #[test]
