@@ -3,7 +3,7 @@
 # Builds with all features go to a cache outside the checkout, so that a fresh clone need not compile RocksDB again.
 # `make demo` and `cargo` by hand share ./target instead. A CARGO_TARGET_DIR of your own wins everywhere.
 CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)
-ALL_FEATURES := install install-sql sql-programs test-sql chaos-sql sql-suites bench-sql manual pictures check test test-slow doc-examples sim valgrind chaos chaos-jobs chaos-kafka chaos-cluster chaos-life chaos-lakes chaos-formats chaos-changes lake-upkeep demo-changes bench-changes demo-lake parquet-files bench-parquet backlog failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-real bench-flink bench-workers worker-memory growth growth-keys growth-cluster handover-gap autoscale lint docs format clippy page test-long house-rules deny advisories package semver upgrade-test dist dist-check dist-test
+ALL_FEATURES := install install-sql sql-programs test-sql chaos-sql sql-suites bench-sql manual pictures check test test-slow doc-examples sim valgrind chaos chaos-jobs chaos-kafka chaos-cluster chaos-life chaos-lakes chaos-formats chaos-changes lake-upkeep demo-changes bench-changes demo-lake parquet-files bench-parquet backlog failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-real bench-latency bench-flink bench-workers worker-memory growth growth-keys growth-cluster handover-gap autoscale lint docs format clippy page test-long house-rules deny advisories package semver upgrade-test dist dist-check dist-test
 $(ALL_FEATURES): export CARGO_TARGET_DIR := $(or $(CARGO_TARGET_DIR),$(CACHE)/tidegate/target)
 
 # RocksDB is linked as its project has compiled it, where that can be had; otherwise cargo compiles it.
@@ -231,6 +231,11 @@ bench: setup ## Measure the NEXMark queries against bare loops
 
 bench-real: setup ## Compare jobs on Kafka topics and files with Flink, DuckDB and a bare loop; OPTIONS=--help lists the choices
 	@.ci/bench/real $(OPTIONS)
+
+bench-latency: setup ## Measure the age of results in Kafka, checkpoints every 20 ms and writes to RocksDB; OPTIONS=--help lists the choices
+	cargo build $(FAST) --exclude engine-docs --example kafka_bench --example state_figures
+	broker=$$(.ci/kafka start) && $(CARGO_TARGET_DIR)/release/examples/kafka_bench latency --bootstrap "$$broker" $(OPTIONS)
+	$(CARGO_TARGET_DIR)/release/examples/state_figures 10000000 spilled
 
 bench-flink: setup ## Compare with Apache Flink on this machine, and print the rows of the table in docs/benchmarks.md
 	@.ci/bench/flink

@@ -19,10 +19,9 @@ pub fn key(record: &ConsumerRecord<'_>) -> Result<u64, &'static str> {
     bytes.map(|bytes| u64::from_be_bytes(*bytes)).ok_or("no key")
 }
 
-/// Enables a checkpoint each second.
-pub fn checkpointed(env: &mut StreamEnv, folder: &Path) {
-    let every = Duration::from_secs(1);
-    env.settings_mut().checkpoints = Some(CheckpointSettings::every(every));
+/// Enables checkpoints.
+pub fn checkpointed(env: &mut StreamEnv, folder: &Path, interval: Duration) {
+    env.settings_mut().checkpoints = Some(CheckpointSettings::every(interval));
     let storage = LocalStorage::new(folder);
     env.run_settings_mut().checkpointing = Some(Checkpointing::new(Arc::new(storage)));
 }
@@ -68,7 +67,7 @@ pub fn write(bench: &Bench, guarantee: DeliveryGuarantee) -> Result<f64> {
     let folder = tempfile::tempdir()?;
     let mut env = StreamEnv::with_parallelism(1);
     if guarantee == DeliveryGuarantee::ExactlyOnce {
-        checkpointed(&mut env, folder.path());
+        checkpointed(&mut env, folder.path(), Duration::from_secs(1));
     }
     let sink = sink(bench, guarantee, |n: &u64| *n);
     env.source("numbers", Generator::new(bench.options.records, |n| n)).sink("out", sink.build()?);
@@ -81,7 +80,7 @@ pub fn write(bench: &Bench, guarantee: DeliveryGuarantee) -> Result<f64> {
 pub fn count(bench: &Bench, guarantee: DeliveryGuarantee, parallelism: u32) -> Result<f64> {
     let folder = tempfile::tempdir()?;
     let mut env = StreamEnv::with_parallelism(parallelism);
-    checkpointed(&mut env, folder.path());
+    checkpointed(&mut env, folder.path(), Duration::from_secs(1));
     let source = KafkaSource::with(key)
         .bootstrap_servers(&bench.options.bootstrap)
         .topic(INPUT)

@@ -13,6 +13,7 @@ mod bare;
 mod jobs;
 mod latency;
 #[path = "../nexmark/benchmarks/quantiles.rs"]
+#[allow(dead_code, reason = "another benchmark uses the rest")]
 mod quantiles;
 #[path = "../nexmark/benchmarks/table.rs"]
 #[allow(dead_code, reason = "another benchmark uses the rest")]
@@ -44,9 +45,12 @@ struct Arguments {
     /// Number of runs of each measurement; the table shows the best one
     #[arg(long, value_name = "N", default_value_t = 3)]
     rounds: u32,
-    /// Duration of the latency run in seconds
+    /// Duration of each latency run in seconds
     #[arg(long, value_name = "S", default_value_t = 20)]
     seconds: u64,
+    /// Sizes of the state in the latency runs with exactly once; a key has about 100 bytes
+    #[arg(long, value_name = "N", value_delimiter = ',', default_values_t = [1000, 2_000_000, 20_000_000], value_parser = clap::value_parser!(u64).range(1..))]
+    keys: Vec<u64>,
     /// Address of the Kafka broker
     #[arg(long, value_name = "HOST:PORT", default_value = "localhost:9092")]
     bootstrap: String,
