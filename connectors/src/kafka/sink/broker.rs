@@ -49,6 +49,9 @@ const ABORT_CALL_TIMEOUT: Duration = Duration::from_millis(50);
 /// The longest time between two transactions of one producer. Gateways of clouds silently drop connections after 4 minutes.
 const MAX_IDLE_TIME: Duration = Duration::from_secs(200);
 
+/// The most records that may still be on their way when the marker is sent.
+const MAX_RECORDS_BESIDE_MARKER: i32 = 2000;
+
 /// The connection to Kafka that the committers of one sink share.
 #[derive(Clone)]
 pub(super) struct KafkaBroker {
@@ -166,6 +169,10 @@ impl Broker for KafkaBroker {
 
     fn markers(&self) -> Result<Markers, CommitError> {
         self.track_outage(self.progress.markers(&self.closing))
+    }
+
+    fn is_check_due(&self) -> bool {
+        self.progress.take_due_check()
     }
 
     fn servers(&self) -> &str {
@@ -492,8 +499,10 @@ impl Instance for KafkaInstance {
     }
 
     fn mark(&mut self, marker: &Marker) -> Result<(), CommitError> {
-        // Flush the records first: consumers of the progress topic wait while the marker's transaction is open.
-        self.flush()?;
+        // Readers of the progress topic wait while the marker's transaction is open.
+        if self.poll_events() > MAX_RECORDS_BESIDE_MARKER {
+            self.flush()?;
+        }
 
         let value = marker.encode()?;
         let record = BaseRecord::<str, [u8]>::to(self.broker.progress.topic())

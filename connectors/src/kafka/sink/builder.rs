@@ -407,15 +407,19 @@ impl<T: 'static> KafkaSinkBuilder<T> {
         self
     }
 
-    /// Sends records immediately: `batch.size` 1024, `linger.ms` 0, no compression.
+    /// Sends records immediately: `linger.ms` 0, no compression. Those without a key stay with one partition for 10 ms.
     ///
     /// ```
     /// # use tidegate::connectors::KafkaSink;
     /// let prices = KafkaSink::<f64>::f64().topic("prices").low_latency();
     /// ```
     pub fn low_latency(mut self) -> Self {
-        self.settings.preset =
-            &[("batch.size", "1024"), ("linger.ms", "0"), ("compression.type", "none")];
+        // librdkafka sends a request for each batch of a partition, and tiny requests would wait for each other.
+        self.settings.preset = &[
+            ("linger.ms", "0"),
+            ("sticky.partitioning.linger.ms", "10"),
+            ("compression.type", "none"),
+        ];
         self
     }
 

@@ -1,12 +1,12 @@
 //! Commits the output of complete checkpoints, each record once: a marker in the same transaction says what it
 //! covers.
 //!
-//! A producer instance fences the slot, and the slot's marker is read before each of its transactions. No other
-//! instance can commit without fencing this one, so the marker is valid if this transaction commits. If the answer to a
-//! commit is lost, the marker also tells whether it happened, after a new fence. The client's errors are never trusted.
+//! A producer instance fences the slot, and then reads the slot's marker. No other instance can commit without fencing this
+//! one, so the marker that it has read or written last is valid if its next transaction commits. If the answer to a commit is
+//! lost, the marker also tells whether it happened, after a new fence. The client's errors are never trusted.
 
 use super::committable::{Committable, Owner, Segments};
-use super::protocol::{Broker, CommitError, Instance, Marker};
+use super::protocol::{Broker, CommitError, Instance, Marker, Markers};
 use crate::kit::failpoints::failpoint;
 use tidegate_engine::error::{Error, Result};
 
@@ -15,16 +15,18 @@ pub(crate) struct Committer<B: Broker> {
     broker: B,
     slot: u32,
     owner: Owner,
-    /// An instance without an open transaction, and the marker that was read after its fence.
+    /// An instance that can begin a transaction, and the slot's marker.
     ready: Option<(B::Instance, Marker)>,
-    /// The instance that has committed last. A new one needs new connections, and so DNS.
-    used: Option<B::Instance>,
+    /// The instance that has committed last, with the marker that it wrote. A new one needs new connections, and so DNS.
+    used: Option<(B::Instance, Marker)>,
+    /// `true` once it has read a marker of its owner, so that any other owner is a later one.
+    has_seen_owner: bool,
 }
 
 impl<B: Broker> Committer<B> {
     /// Creates a committer for the attempt `owner`, which has taken over the slot.
     pub(crate) fn new(broker: B, slot: u32, owner: Owner) -> Self {
-        Committer { broker, slot, owner, ready: None, used: None }
+        Committer { broker, slot, owner, ready: None, used: None, has_seen_owner: false }
     }
 
     /// Prepares the next instance before it is needed. A temporary error is ignored.
@@ -102,29 +104,42 @@ impl<B: Broker> Committer<B> {
         reach_failpoint("after_produce")?;
 
         // The marker is part of the transaction, so it becomes visible exactly if the records do.
-        instance.mark(&Marker::new(upto, self.owner))?;
+        let marker = Marker::new(upto, self.owner);
+        instance.mark(&marker)?;
         reach_failpoint("before_commit")?;
         instance.commit()?;
-        self.used = Some(instance);
+        self.used = Some((instance, marker));
         reach_failpoint("after_commit")?;
         Ok(())
     }
 
-    /// Takes an instance that has fenced all older ones, and then reads the marker. In the other order, an older
-    /// instance could commit in between.
+    /// Takes an instance that has fenced all older ones, and then reads the marker unless it has written that. In the other
+    /// order, an older instance could commit in between.
     fn next_instance(&mut self) -> Result<(B::Instance, Marker), CommitError> {
-        let instance = match self.used.take().filter(Instance::is_reusable) {
-            Some(instance) => instance,
-            None => self.broker.fence(self.slot)?,
+        let instance = match self.used.take().filter(|(instance, _)| instance.is_reusable()) {
+            Some(known) if !self.broker.is_check_due() => return Ok(known),
+            Some((instance, _)) => instance,
+            None => self.fence()?,
         };
         reach_failpoint("after_fence")?;
 
-        let marker =
-            self.broker.markers()?.remove(&self.slot).ok_or_else(|| no_marker(self.slot))?;
-        if marker.owner == self.owner {
-            return Ok((instance, marker));
+        let marker = self.own_marker(self.broker.markers()?)?;
+        self.has_seen_owner = true;
+        Ok((instance, marker))
+    }
+
+    /// Creates an instance. The last one may have failed because a later run has taken over, which must not be fenced in turn.
+    fn fence(&self) -> Result<B::Instance, CommitError> {
+        if self.has_seen_owner {
+            let (_, visible) = self.broker.read_visible()?;
+            self.own_marker(visible)?;
         }
-        Err(taken_over(self.slot).into())
+        self.broker.fence(self.slot)
+    }
+
+    fn own_marker(&self, mut markers: Markers) -> Result<Marker> {
+        let marker = markers.remove(&self.slot).ok_or_else(|| no_marker(self.slot))?;
+        if marker.owner == self.owner { Ok(marker) } else { Err(taken_over(self.slot)) }
     }
 }
 

@@ -30,6 +30,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval between two checks if all transactions are finished.
 const POLL_INTERVAL: Duration = Duration::from_millis(3);
 
+/// Interval at which one committer of a process reads the topic, to notice its deletion and to add summaries.
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
 /// The topic has one partition.
 const PARTITION: i32 = 0;
 
@@ -42,6 +45,8 @@ pub(super) struct Progress {
     /// The settings that all clients share.
     config: Config,
     reading: Mutex<Reading>,
+    /// It has its own lock, so that no commit waits for the read of another.
+    checked_at: Mutex<Instant>,
 }
 
 struct Reading {
@@ -98,7 +103,7 @@ impl Progress {
                 .set("enable.auto.commit", "false")
                 .set("enable.partition.eof", "true")
                 .set("auto.offset.reset", "earliest")
-                // Each commit waits for the end of this topic, which only an answered fetch reports.
+                // Each read waits for the end of this topic, which only an answered fetch reports.
                 .set("fetch.wait.max.ms", "10")
                 .set("allow.auto.create.topics", "false");
             let errors = ClientErrors::default();
@@ -122,6 +127,7 @@ impl Progress {
             summary_key,
             config: config.clone(),
             reading: Mutex::new(reading),
+            checked_at: Mutex::new(Instant::now()),
         })
     }
 
@@ -132,6 +138,16 @@ impl Progress {
 
     pub(super) fn topic(&self) -> &str {
         &self.topic
+    }
+
+    /// Returns `true` to one caller in each [`CHECK_INTERVAL`].
+    pub(super) fn take_due_check(&self) -> bool {
+        let mut checked_at = self.checked_at.lock();
+        let is_due = checked_at.elapsed() >= CHECK_INTERVAL;
+        if is_due {
+            *checked_at = Instant::now();
+        }
+        is_due
     }
 
     /// Returns all slots and the markers that are committed now, without waiting for open transactions.

@@ -115,6 +115,9 @@ pub(crate) trait Broker {
     /// Returns the markers of all transactions that ended before the call.
     fn markers(&self) -> Result<Markers, CommitError>;
 
+    /// Returns `true` if the caller should read the markers although it knows its own, to notice their loss.
+    fn is_check_due(&self) -> bool;
+
     /// Waits before the next attempt. Returns `false` after too many of them.
     fn pause(&self, tries: u32) -> bool;
 

@@ -175,8 +175,10 @@ impl SinkSettings {
         let response_timeout = response_timeout.to_string();
         let queue_kbytes = self.queue_kbytes.to_string();
 
+        // The records of a transaction all come at once, so a longer wait would only delay its last batch.
         let mut defaults = vec![
-            ("linger.ms", "5"),
+            ("linger.ms", "1"),
+            ("sticky.partitioning.linger.ms", "10"),
             ("queue.buffering.max.kbytes", &queue_kbytes),
             ("socket.timeout.ms", &response_timeout),
         ];

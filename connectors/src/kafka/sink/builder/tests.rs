@@ -27,7 +27,11 @@ fn presets_set_their_properties_and_user_properties_override_them() {
         ),
         (
             KafkaSinkBuilder::low_latency,
-            &[("batch.size", "1024"), ("linger.ms", "0"), ("compression.type", "none")],
+            &[
+                ("sticky.partitioning.linger.ms", "10"),
+                ("linger.ms", "0"),
+                ("compression.type", "none"),
+            ],
         ),
     ];
     for (preset, expected) in table {

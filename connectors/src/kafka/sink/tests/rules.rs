@@ -131,6 +131,33 @@ fn output_of_a_fenced_run_is_refused() {
 }
 
 #[test]
+fn a_run_that_trusts_its_last_marker_is_fenced_and_fences_nobody() {
+    let world = calm_world();
+    let newest = world.latest.borrow().as_ref().unwrap().id;
+    let start = |owner, restored| {
+        let process = process(&world);
+        let takeover = Takeover::new(Owner(owner), 1, Some(restored), Vec::new());
+        takeover.run(&process, &Disk::default()).unwrap();
+        Committer::new(process, 0, Owner(owner))
+    };
+    let commit = |committer: &mut Committer<_>, checkpoint, owner| {
+        committer.commit(&[committable(0, checkpoint, owner)], &Disk::default())
+    };
+
+    let mut zombie = start(50, newest);
+    commit(&mut zombie, newest + 1, 50).unwrap();
+    let reads = world.kafka.borrow().reads;
+    commit(&mut zombie, newest + 2, 50).unwrap();
+    assert_eq!(world.kafka.borrow().reads, reads);
+
+    start(51, newest + 2);
+    let progress = || (world.kafka.borrow().epochs[&0], world.kafka.borrow().log.len());
+    let before = progress();
+    assert_eq!(commit(&mut zombie, newest + 3, 50).unwrap_err().kind(), ErrorKind::Fenced);
+    assert_eq!(progress(), before);
+}
+
+#[test]
 fn a_fenced_run_stops_and_markers_keep_their_content() {
     let world = calm_world();
     let (old, new) = (process(&world), process(&world));

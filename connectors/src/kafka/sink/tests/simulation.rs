@@ -39,9 +39,11 @@ struct Open {
 /// The simulated Kafka cluster.
 #[derive(Default)]
 pub(super) struct Kafka {
-    epochs: BTreeMap<u32, u64>,
+    pub(super) epochs: BTreeMap<u32, u64>,
     open: BTreeMap<u32, Open>,
     pub(super) markers: Markers,
+    /// The number of times that the markers were read.
+    pub(super) reads: u64,
     /// Committed records: key and number.
     pub(super) log: Vec<(u32, u32)>,
     /// Commits that were sent and may arrive at any time.
@@ -172,7 +174,14 @@ impl Broker for Rc<Process> {
     }
 
     fn markers(&self) -> Result<Markers, CommitError> {
-        self.request(|kafka| Ok(kafka.markers.clone()))
+        self.request(|kafka| {
+            kafka.reads += 1;
+            Ok(kafka.markers.clone())
+        })
+    }
+
+    fn is_check_due(&self) -> bool {
+        !self.world.calm.get() && self.world.dice.below(5) == 0
     }
 
     fn servers(&self) -> &str {
