@@ -76,6 +76,8 @@ pub struct Turn<'a> {
     pub held_back: bool,
     /// The time for which it was held back since the last turn. This time does not count as idle.
     pub paused: Duration,
+    /// `true` if the subtask has found no input, so it will probably sleep after this turn.
+    pub is_resting: bool,
     /// `true` if a stage has more to do immediately.
     pub again: bool,
     /// The earliest processing time at which a stage wants another turn.
@@ -91,6 +93,7 @@ impl<'a> Turn<'a> {
             outbox,
             held_back: false,
             paused: Duration::ZERO,
+            is_resting: false,
             again: false,
             wake_at: Timestamp::MAX,
         }

@@ -212,6 +212,7 @@ impl Subtask {
         let held_since = std::mem::replace(&mut self.held_since, held_back.then_some(monotonic));
         turn.held_back = held_back || held_since.is_some();
         turn.paused = held_since.map_or(Duration::ZERO, |since| since.until(monotonic));
+        turn.is_resting = !progress && self.queues.is_empty() && self.head.room();
         self.head.turn(&mut turn)?;
 
         let Turn { again, wake_at, .. } = turn;

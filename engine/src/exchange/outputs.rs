@@ -100,6 +100,7 @@ impl<T: Record> Outputs<T> {
                 idle: false,
                 announced_idle: false,
                 due: Timestamp::MAX,
+                flushed_at: None,
                 before: 0,
                 encoded: 0,
                 overtaking: None,

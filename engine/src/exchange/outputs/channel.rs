@@ -36,6 +36,8 @@ pub struct Channel<T> {
     pub announced_idle: bool,
     /// Processing time at which the oldest unsent item must leave.
     pub due: Timestamp,
+    /// The time at which a partly filled batch was last due, or else that of the first turn.
+    pub flushed_at: Option<Timestamp>,
     /// Number of sealed batches, from the oldest, that precede the newest barrier.
     pub before: usize,
     /// Number of these batches that are already in the checkpoint.
@@ -50,19 +52,28 @@ const PROMPT_CHANNELS: i64 = 4;
 /// The milliseconds up to which that delays a watermark.
 const MAX_SIGNAL_INTERVAL_MS: i64 = 200;
 
+/// The batches that a resting sender may send on each of those channels in a flush interval.
+const RESTING_FLUSHES: i64 = 10;
+
 /// The milliseconds for which the content of a batch may wait.
 #[derive(Clone, Copy)]
 pub struct FlushIntervals {
     records: i64,
     /// For a batch without records. With one on each channel, their number would grow with the square of the parallelism.
     signals: i64,
+    /// Between two batches of a resting sender. No further records are coming, but a batch for each would be too many.
+    resting: i64,
 }
 
 impl FlushIntervals {
     pub fn new(settings: ChannelSettings, channels: usize) -> Self {
         let records = i64::try_from(settings.flush_interval_ms).unwrap_or(i64::MAX);
         let shared = records.saturating_mul(channels as i64) / PROMPT_CHANNELS;
-        FlushIntervals { records, signals: shared.min(MAX_SIGNAL_INTERVAL_MS).max(records) }
+        FlushIntervals {
+            records,
+            signals: shared.min(MAX_SIGNAL_INTERVAL_MS).max(records),
+            resting: (shared.max(records) / RESTING_FLUSHES).max(1),
+        }
     }
 }
 
@@ -117,7 +128,7 @@ impl<T> Channel<T> {
         !open.records.is_empty() || self.watermark.is_some() || self.idle || self.last_watermark
     }
 
-    /// Seals a partly filled batch once its oldest item has waited for its interval.
+    /// Seals a partly filled batch once its oldest item has waited for its interval, or earlier if the sender rests.
     pub fn seal_if_due(
         &mut self,
         open: &mut OpenBatch<T>,
@@ -125,6 +136,8 @@ impl<T> Channel<T> {
         turn: &mut Turn<'_>,
         spare: &mut Spare<T>,
     ) {
+        let flushed_at = *self.flushed_at.get_or_insert(turn.monotonic);
+
         // After other batches, a sealed one would not leave earlier, so this one continues to fill.
         if !self.sealed.is_empty() || !self.holds_something(open) {
             return;
@@ -132,7 +145,12 @@ impl<T> Channel<T> {
 
         let interval = if open.records.is_empty() { intervals.signals } else { intervals.records };
         self.due = self.due.min(Timestamp(turn.monotonic.0.saturating_add(interval)));
+        if turn.is_resting && !open.records.is_empty() {
+            self.due = self.due.min(Timestamp(flushed_at.0.saturating_add(intervals.resting)));
+        }
+
         if self.due <= turn.monotonic {
+            self.flushed_at = Some(turn.monotonic);
             self.seal(open, None, 0, spare);
         } else {
             turn.wake_at(self.due.rebased(turn.monotonic, turn.now));

@@ -223,3 +223,25 @@ fn watermarks_without_records_wait_longer_the_more_channels_there_are() {
     assert_eq!([1, 4, 32, 1_000].map(|channels| due(channels, 0)), [10, 10, 80, 200]);
     assert_eq!(due(1_000, 1), 10, "a record doesn't wait with them");
 }
+
+#[test]
+fn a_resting_sender_flushes_early_unless_it_has_many_channels() {
+    // Returns the milliseconds in which a batch leaves, if two records come in each.
+    let flushes = |channels: u32, is_resting: bool| {
+        let settings = ChannelSettings::default();
+        let mut outputs = Outputs::new(EdgeId(0), 0, 1..=channels, channels + 1, settings);
+        let sends = |now: &i64| {
+            let mut sent = Sent::default();
+            let mut turn = Turn { is_resting, ..Turn::new(Timestamp(*now), &mut sent) };
+            push(&mut outputs, 1);
+            outputs.turn(&mut turn, &Sampling::default()).expect("encodes nothing");
+            !sent.0.is_empty()
+        };
+        Vec::from_iter((0..=10).flat_map(|now| [now, now]).filter(sends))
+    };
+
+    assert_eq!(flushes(4, true), Vec::from_iter(1..=10));
+    assert_eq!(flushes(16, true), [4, 8]);
+    assert_eq!(flushes(1_000, true), [10]);
+    assert_eq!(flushes(4, false), [10]);
+}
