@@ -32,9 +32,12 @@ use std::time::Instant;
 
 /// Buckets that the clock hand may visit in one turn, if few slots are new.
 pub(crate) const STEP: usize = 8192;
-/// Slots that are evicted together, and the divisor that limits them in a small table. In a large write, the store can
-/// keep the entries of a key group together.
-const EVICTED_AT_ONCE: usize = 8192;
+/// Slots that are evicted together. In a large write, the store can keep the entries of a key group together, but records
+/// wait for it for some milliseconds. So only a busy job makes those: one that has added so many slots in a turn.
+const EVICTED_WHEN_CALM: usize = 512;
+const EVICTED_WHEN_BUSY: usize = 8192;
+const BUSY_TURN_SLOTS: usize = 200;
+/// Limits the evicted slots of a small table.
 const EVICTED_DIVISOR: usize = 32;
 /// Size from which a table counts with all its buckets, and not only with those that its slots need.
 const LARGE_TABLE_BYTES: u64 = 4 << 20;
@@ -291,7 +294,8 @@ impl<K: Key, V: StateValue> WriteBackCache<K, V> {
             _ => return self.store.write_gathered(),
         };
 
-        let batch = (self.slots.table.len() / EVICTED_DIVISOR).min(EVICTED_AT_ONCE);
+        let batch = if added < BUSY_TURN_SLOTS { EVICTED_WHEN_CALM } else { EVICTED_WHEN_BUSY };
+        let batch = batch.min(self.slots.table.len() / EVICTED_DIVISOR);
         // Each new slot pays for eight visits, so that eviction keeps pace with growth.
         let steps = STEP.max(added.max(batch) * 8);
         // Two rounds are enough: the first one clears the `referenced` marks.
