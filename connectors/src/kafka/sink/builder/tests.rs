@@ -2,12 +2,19 @@
 
 use super::*;
 
+#[test]
+fn transactions_linger_less() {
+    let sink = KafkaSink::<String>::string().bootstrap_servers("localhost:9092").topic("t");
+    assert_eq!(sink.settings.producer().unwrap().get("linger.ms"), Some("5"));
+    assert_eq!(sink.settings.transactional("id").unwrap().get("linger.ms"), Some("1"));
+}
+
 /// Compares the properties that librdkafka gets, with and without transactions.
 #[test]
 fn presets_set_their_properties_and_user_properties_override_them() {
     type Preset = fn(KafkaSinkBuilder<String>) -> KafkaSinkBuilder<String>;
     let table: [(Preset, &[(&str, &str)]); 4] = [
-        (|sink| sink, &[("linger.ms", "5"), ("queue.buffering.max.kbytes", "65536")]),
+        (|sink| sink, &[("queue.buffering.max.kbytes", "65536")]),
         (
             KafkaSinkBuilder::balanced,
             &[
