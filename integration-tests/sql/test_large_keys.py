@@ -132,7 +132,8 @@ class LargeKeys(unittest.TestCase):
         # A column that can fail is accepted until bad rows are skipped, even if that comes in a later run.
         edited = script("new,0,0,1000\n" * 3, top.replace("c, 0", "c, 100 / count(*)"))
         savepoint = run_until(edited, ["[new, 3, 33]"], f"--restore={savepoint}")
-        skipping = f"SET 'table.exec.on-error' = 'dead-letters'; {edited}"
+        letters = folder() / "letters.jsonl"
+        skipping = f"SET 'table.exec.on-error' = 'dead-letters'; SET 'table.exec.dead-letters.path' = '{letters}'; {edited}"
         refused = attempt(skipping, f"--restore={savepoint}", f"--checkpoint-dir={folder()}")
         self.assertIn("has kept only its first rows", refused.stderr)
 
