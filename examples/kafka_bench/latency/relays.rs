@@ -114,7 +114,7 @@ impl JobRelay {
         let job = env.start("latency")?;
         while created.load(Relaxed) < keys {
             ensure!(!job.ended(), "the job has ended: {:?}", job.wait().err());
-            thread::sleep(POLL_INTERVAL);
+            thread::park_timeout(POLL_INTERVAL);
         }
         Ok(JobRelay { job: Some(job), _checkpoints: folder })
     }
@@ -132,7 +132,7 @@ impl JobRelay {
             let running = scope.spawn(run);
             let mut nanos = BTreeMap::new();
             while !running.is_finished() {
-                thread::sleep(POLL_INTERVAL);
+                thread::park_timeout(POLL_INTERVAL);
                 for one in history().into_iter().filter(|one| Some(one.id) > last_before) {
                     if one.status == CheckpointStatus::Completed {
                         let millis = one.latest_ack_timestamp - one.trigger_timestamp;

@@ -30,6 +30,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval between two checks if all transactions are finished.
 const POLL_INTERVAL: Duration = Duration::from_millis(3);
 
+/// The longest time for which the errors of a client are collected.
+const ERROR_POLL_TIME: Duration = Duration::from_millis(100);
+
 /// Interval at which one committer of a process reads the topic, to notice its deletion and to add summaries.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -193,9 +196,15 @@ impl Progress {
 
     /// Returns the first offset of the topic, and the end that this consumer sees.
     fn end(&self, consumer: &BaseConsumer<ClientErrors>) -> Result<(i64, i64), CommitError> {
-        consumer
-            .fetch_watermarks(&self.topic, PARTITION, REQUEST_TIMEOUT)
-            .map_err(|error| self.unreadable(consumer, &error))
+        let offsets = consumer.fetch_watermarks(&self.topic, PARTITION, REQUEST_TIMEOUT);
+
+        // The client tells its errors only while it is polled. It has no partition now, so no record is lost.
+        let began = Instant::now();
+        while began.elapsed() < ERROR_POLL_TIME && consumer.poll(POLL_INTERVAL).is_some() {}
+
+        let offsets = offsets.map_err(|error| self.unreadable(consumer, &error))?;
+        consumer.context().record_success();
+        Ok(offsets)
     }
 
     /// Reads the committed records that are new. The topic's offsets lie between `first` and `end`.
