@@ -9,6 +9,7 @@ from random import Random
 from typing import Any
 
 import duckdb
+
 from engines import (
     HERE,
     PROGRAMS,
