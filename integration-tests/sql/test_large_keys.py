@@ -1,5 +1,6 @@
 """Keys whose state continues in pages give the same answers, and tools show each of them as one entry."""
 
+import importlib
 import json
 import subprocess
 import unittest
@@ -7,8 +8,6 @@ from collections import Counter
 from pathlib import Path
 from random import Random
 from typing import Any
-
-import duckdb
 
 from engines import (
     HERE,
@@ -116,7 +115,7 @@ class LargeKeys(unittest.TestCase):
         )
         run(job, "--parallelism=2")
 
-        peer = duckdb.connect()
+        peer = importlib.import_module("duckdb").connect()
         peer.execute(f"CREATE TABLE e AS FROM read_csv('{path}', header = false, columns = {{k: BIGINT, v: BIGINT}})")
         for query, output in outputs.items():
             self.assertEqual(applied(output), counted(peer.execute(query).fetchall()), query)
