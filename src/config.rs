@@ -29,6 +29,7 @@ mod variables;
 
 pub use errors::ConfigError;
 pub use key::{Key, Kind};
+pub(crate) use keys::DEFAULT_STANDBY_TIMEOUT;
 pub use keys::KEYS;
 pub use tidegate_actors::cluster_client::{
     JobManagers, JobRegionStatus, RegionEndpoint, RegionMove, RegionStatus, RegionsStatus,

@@ -103,6 +103,13 @@ groups:
         annotations:
           summary: "the loss of its region would make job {{ $labels.job_name }} repeat {{ $value | humanizeDuration }} of work"
           description: "`tidegate region status` says why its copy is old."
+      - alert: TidegateJobIsUnprotected
+        expr: min by (job_name) (tidegate_replication_protected) == 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "job {{ $labels.job_name }} asks for checkpoints in 2 regions, but no standby covers its output"
+          description: "`tidegate region status` says why, and if its output waits."
       - alert: TidegateRegionSilent
         expr: max by (region_name) (tidegate_region_up) == 0
         for: 30s

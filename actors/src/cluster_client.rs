@@ -34,7 +34,7 @@ pub use protocol::scaling::{
 pub use protocol::{
     CheckpointEntry, CheckpointNotice, JobEnd, JobOrder, JobSpec, JobTraits, MasterOrders,
     MasterReport, OrderAction, OrderAnswer, ProcessEnd, ProcessOrder, ProcessReport,
-    SQL_PROGRAM_MARKER, TaskManagerOrders, TaskManagerReport, Usage,
+    ProtectionSettings, SQL_PROGRAM_MARKER, TaskManagerOrders, TaskManagerReport, Usage,
 };
 pub use regions::{
     JobRegionStatus, RegionEndpoint, RegionMove, RegionStatus, RegionsStatus, check_region_name,

@@ -7,12 +7,14 @@
 //! | module | decides |
 //! |---|---|
 //! | `planner` | which regions are lost or excluded, and which jobs move now |
+//! | `protection` | when output stops waiting for its copy |
 //! | `switch` | if an order to change the active region is accepted |
 //! | `copies` | which TaskManager copies or deletes what |
 //! | `status` | what users see |
 
 mod copies;
 mod planner;
+mod protection;
 mod status;
 mod switch;
 #[cfg(test)]
@@ -20,6 +22,7 @@ pub(crate) mod tests;
 
 pub(crate) use copies::{Copier, Copies};
 pub(crate) use planner::{Plan, Planner};
+pub(crate) use protection::suspend_without_regions;
 pub(crate) use status::{StatusDetails, status_without_regions};
 pub(crate) use switch::Switch;
 
@@ -309,10 +312,16 @@ fn failover_obstacle(
         let Some(region) = region else {
             return Some("no other region has TaskManagers".to_owned());
         };
-        if !job.placement.copies.contains_key(region) && !job.has_never_started() {
-            return Some(format!("{region} has no copy of its checkpoints"));
+        match job.placement.copies.get(region) {
+            None if !job.has_never_started() => {
+                Some(format!("{region} has no copy of its checkpoints"))
+            }
+            Some(copy) if !job.can_fail_over_from(copy.id) => Some(format!(
+                "its output is ahead of the copy in {region}; `tidegate region failover {region} --allow-repeats` \
+                 accepts that some appears twice"
+            )),
+            _ => slot_obstacle(job, region, free),
         }
-        slot_obstacle(job, region, free)
     })
 }
 

@@ -14,6 +14,7 @@ mod members;
 mod placement;
 mod pool;
 mod programs;
+mod protection;
 mod regions;
 mod saved_state;
 mod scaling;
@@ -28,6 +29,7 @@ pub use members::{LeaderChange, Member};
 pub use placement::{MoveTarget, Placement};
 pub use pool::{Eviction, Instance, JobAttempt, TaskManagerPool};
 pub use programs::Program;
+pub use protection::Protection;
 pub use regions::{Activation, Leftover, Region, RegionChange, Regions};
 pub use taskmanagers::{TaskManagerLoss, TaskManagerRecord};
 pub use tokens::{Role, Token};
@@ -47,6 +49,9 @@ const REGIONS_VERSION: u32 = 4;
 
 /// The first version of the cluster state that knows which job continues which, and which program a copy fits.
 const LINEAGE_VERSION: u32 = 5;
+
+/// The first version of the cluster state that holds output back until another region has its checkpoint.
+const PROTECTION_VERSION: u32 = 6;
 
 /// The state of a cluster, which Raft replicates among its JobManagers.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -139,11 +144,14 @@ impl ClusterState {
             Command::PlaceJob { job, region } => self.place_job(&job, region)?,
             Command::DescribeJob { job, run, traits } => self.describe_job(&job, run, traits)?,
             Command::RecordCopy { job, epoch, region, checkpoint } => self.record_copy(&job, epoch, region, checkpoint)?,
-            Command::MoveJobs { jobs, region, activation, at } => self.move_jobs(&jobs, region, activation, at),
+            Command::MoveJobs { jobs, region, activation, allows_repeats, at } => {
+                self.move_jobs(&jobs, MoveTarget { region, since: at, allows_repeats }, activation);
+            }
             Command::ForgetFolder { region, folder } => self.regions.forget_folder(&region, &folder),
             Command::Handover { job, change, at, notices } => self.change_handover(&job, change, at, &notices)?,
             Command::Decide { job, decision } => self.add_decision(job.as_deref(), *decision)?,
             Command::Continue { job, spec, lineage, seen, at } => self.continue_job(job, spec, lineage, seen, at)?,
+            Command::SuspendProtection { job, run, released } => self.suspend_protection(&job, run, released)?,
         }
         Ok(())
     }
@@ -175,6 +183,11 @@ impl ClusterState {
     /// Returns `true` if all JobManagers understand [`Command::Continue`].
     pub fn knows_lineage(&self) -> bool {
         self.version >= LINEAGE_VERSION
+    }
+
+    /// Returns `true` if all JobManagers understand the [`Protection`] of jobs.
+    pub fn knows_protection(&self) -> bool {
+        self.version >= PROTECTION_VERSION
     }
 }
 

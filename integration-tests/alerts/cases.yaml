@@ -145,12 +145,14 @@ tests:
       - { series: 'tidegate_region_endpoint_up{region="east", exported_region="west", region_name="west"}', values: 1+0x20 0+0x30 }
       - { series: 'tidegate_replication_interval_seconds', values: 60+0x50 }
       - { series: 'tidegate_replication_lag_seconds{job_name="orders"}', values: 100+0x20 100+60x30 }
+      - { series: 'tidegate_replication_protected{job_name="orders"}', values: 1+0x20 0+0x30 }
     promql_expr_test:
       - *quiet
       - expr: *firing
         eval_time: 50m
         exp_samples:
           - { labels: '{alertname="TidegateRegionSilent", region_name="west"}', value: 1 }
+          - { labels: '{alertname="TidegateJobIsUnprotected", job_name="orders"}', value: 1 }
           - { labels: '{alertname="TidegateCopyIsOld", job_name="orders"}', value: 1 }
 
   - name: a standby that could not take over

@@ -11,6 +11,9 @@ use tidegate_engine::constants::{
 /// Days are the unit of long times.
 const SECONDS_PER_DAY: u64 = 24 * 60 * 60;
 
+/// The wait of output for its copy: long enough for an election or another copier, and several retries.
+pub(crate) const DEFAULT_STANDBY_TIMEOUT: &str = "10 s";
+
 /// Makes the text of a default from its constant, because `format!` doesn't work in constants.
 macro_rules! text {
     ($number:expr, $unit:literal) => {{
@@ -113,6 +116,18 @@ const GENERAL: &[Key] = &[
         text!(DEFAULT_TOLERABLE_FAILED_CHECKPOINTS, ""),
         Kind::Number,
         "Number of consecutive checkpoints that may fail before the job fails",
+    ),
+    key(
+        "execution.checkpointing.regions",
+        "1",
+        Kind::Number,
+        "Regions of a cluster that have a checkpoint before its output is committed; with 2, the loss of one repeats no output",
+    ),
+    key(
+        "execution.checkpointing.standby-timeout",
+        DEFAULT_STANDBY_TIMEOUT,
+        Kind::Text,
+        "Time for which output waits for the second region before the job continues unprotected, or never",
     ),
     key(
         "execution.checkpointing.unaligned.enabled",

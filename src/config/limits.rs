@@ -32,6 +32,11 @@ pub(super) fn check_limits(name: &str, value: &str) -> Result<(), String> {
             time(value).is_some_and(|time| (3..=300).contains(&time.as_secs())),
             "a time from 3 s to 5 min",
         ),
+        "execution.checkpointing.regions" => (is_within(1.0..=2.0), "1 or 2"),
+        "execution.checkpointing.standby-timeout" => (
+            value == "never" || time(value).is_some_and(|time| time.as_secs() >= 1),
+            "a time of at least 1 s, or never",
+        ),
         "kubernetes.namespace" => {
             (is_label(value, 63), "at most 63 lower-case letters, digits and inner hyphens")
         }

@@ -1,11 +1,13 @@
 //! The settings of a job and its run, from options, configuration and environment variables.
 
 use super::args::EnvArgs;
-use crate::config::Config;
+use crate::config::{Config, DEFAULT_STANDBY_TIMEOUT, values};
 use std::env;
 use std::time::Duration;
 use tidegate_actors::checkpointing::DiscardAfter;
-use tidegate_actors::cluster_client::{PARALLELISM_VARIABLE, SETTINGS_VARIABLE};
+use tidegate_actors::cluster_client::{
+    PARALLELISM_VARIABLE, ProtectionSettings, SETTINGS_VARIABLE,
+};
 use tidegate_actors::http::HttpSettings;
 use tidegate_actors::progress::ProgressMode;
 use tidegate_actors::remote::WorkerSettings;
@@ -108,4 +110,15 @@ pub(super) fn run_settings(args: &EnvArgs) -> RunSettings {
     });
     run.progress = args.progress.map(ProgressMode::from).unwrap_or_default();
     run
+}
+
+/// Returns the job's protection against repeated output after the loss of its region, if it has one.
+pub(super) fn protection(config: &Config) -> Option<ProtectionSettings> {
+    let timeout = config.text("execution.checkpointing.standby-timeout");
+    // `never` is the only valid value that is not a time.
+    let timeout = values::time(timeout.unwrap_or(DEFAULT_STANDBY_TIMEOUT));
+    let standby_timeout_ms = timeout.and_then(|timeout| timeout.as_millis().try_into().ok());
+
+    let is_wanted = config.number("execution.checkpointing.regions") == Some(2);
+    is_wanted.then_some(ProtectionSettings { standby_timeout_ms })
 }

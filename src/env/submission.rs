@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tidegate_actors::checkpoint_storage::{Location, check_not_stored_locally};
 use tidegate_actors::cluster_client::{
-    HandoverOptions, JOB_REGION_VARIABLE, JobManagers, MasterRole, Submission, Upgrade,
+    HandoverOptions, JOB_REGION_VARIABLE, JobManagers, JobTraits, MasterRole, Submission, Upgrade,
     epoch_folder, find_running_job, follow, follow_handover, lead, storage_in, submit,
     submit_by_name, wait_for_start,
 };
@@ -220,6 +220,11 @@ impl StreamEnv {
             }
         }
 
-        lead(role, job, run, storage.unwrap_or_default())
+        let traits = JobTraits {
+            storage: storage.unwrap_or_default(),
+            bound: job.region_bound(),
+            protection: super::settings::protection(&self.config),
+        };
+        lead(role, job, run, traits)
     }
 }

@@ -34,7 +34,7 @@ pub enum Recording {
         /// The newest recorded checkpoint.
         newest: CheckpointId,
     },
-    /// No JobManager has confirmed the outcome. The checkpoint may be recorded.
+    /// No JobManager has confirmed the outcome. The checkpoint may be recorded, or wait for its copy in another region.
     Unknown,
 }
 

@@ -114,9 +114,8 @@ fn take_role(
     user_http
 }
 
-/// Leads a job until it ends, and returns once a JobManager has recorded the end. `storage` is the parent of the job's
-/// folder of checkpoints, with `{region}` for the name of a region.
-pub fn lead(role: &MasterRole, job: Job, mut settings: RunSettings, storage: String) -> Result {
+/// Leads a job until it ends, and returns once a JobManager has recorded the end.
+pub fn lead(role: &MasterRole, job: Job, mut settings: RunSettings, traits: JobTraits) -> Result {
     // Without its TaskManager, the master would keep running beside its successor.
     let _ = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL));
 
@@ -139,11 +138,11 @@ pub fn lead(role: &MasterRole, job: Job, mut settings: RunSettings, storage: Str
             managers: managers.clone(),
             job: role.job.clone(),
             run: role.run,
-            traits: JobTraits { storage, bound: job.region_bound() },
+            traits: traits.clone(),
         }));
     }
 
-    let running = match start(role, job, settings) {
+    let running = match check_protection(role, &traits).and_then(|()| start(role, job, settings)) {
         Ok(running) => running,
         Err(error) => {
             let end = JobEnd::without_result(JobStatus::Failed, Some(error));
@@ -188,6 +187,23 @@ pub fn lead(role: &MasterRole, job: Job, mut settings: RunSettings, storage: Str
         checkpointing.discard(status);
     }
     Ok(())
+}
+
+/// Fails if the job asks for a protection that this cluster would not give.
+fn check_protection(role: &MasterRole, traits: &JobTraits) -> Result {
+    let obstacle = match &role.region {
+        _ if traits.protection.is_none() => return Ok(()),
+        _ if traits.storage.is_empty() => "the job takes no checkpoints; add --checkpoint-dir",
+        None => "the cluster has no regions; set cross-region.enabled on its JobManagers",
+        Some(region) if !region.can_protect => {
+            "not all JobManagers run this version; start or upgrade the others"
+        }
+        Some(_) => return Ok(()),
+    };
+
+    Err(Error::user(format_args!(
+        "could not keep checkpoints in 2 regions: {obstacle}, or set execution.checkpointing.regions to 1"
+    )))
 }
 
 /// Starts the job's thread.

@@ -210,6 +210,16 @@ pub struct JobTraits {
     pub storage: String,
     /// The source or sink that needs the files of its region, such as `sink 'totals' writes files`.
     pub bound: Option<String>,
+    /// The request to commit only checkpoints that another region has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub protection: Option<ProtectionSettings>,
+}
+
+/// The settings of a job with `execution.checkpointing.regions: 2`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProtectionSettings {
+    /// The longest time for which output waits for a copy; `None` for no limit.
+    pub standby_timeout_ms: Option<u64>,
 }
 
 /// A master's request to record a checkpoint.

@@ -181,6 +181,10 @@ pub struct JobRegionStatus {
     pub copy_age_ms: Option<u64>,
     /// The reason why its last copy failed.
     pub copy_error: Option<String>,
+    /// `true` if a live standby covers all of its output. Only jobs with `execution.checkpointing.regions: 2` have a value.
+    pub is_protected: Option<bool>,
+    /// The newest checkpoint whose output may be visible. Only those jobs have a value.
+    pub released_checkpoint: Option<u64>,
     /// The reason why it can't move now.
     pub obstacle: Option<String>,
     /// The reason why it waits.
@@ -210,7 +214,8 @@ pub struct RegionMove {
     pub is_failover: bool,
     /// The checkpoint from which the job has resumed; 0 if it had not started.
     pub checkpoint: u64,
-    /// The newest checkpoint before the move. The output of those after `checkpoint` may appear twice.
+    /// The newest checkpoint before the move. The output of those after `checkpoint` may appear twice, unless the job was
+    /// protected.
     pub last_checkpoint: u64,
     /// Milliseconds of work that the job repeats.
     pub repeated_ms: u64,

@@ -12,7 +12,9 @@ use crate::raft::Unconfirmed;
 use crate::regions::{NO_REGIONS, RegionView, StatusDetails, Switch, status_without_regions};
 use crate::registry::{ClusterState, Command, RegionChange};
 use actix_web::HttpResponse;
-use actix_web::web::{Data, Json, Path};
+use actix_web::web::{Data, Json, Path, Query};
+use schemars::JsonSchema;
+use serde::Deserialize;
 use std::time::{Duration, Instant};
 use tidegate_actors::cluster_client::{RegionEndpoint, RegionsStatus, check_region_name};
 use tidegate_engine::clock::Clock;
@@ -32,7 +34,7 @@ pub(super) const ROUTES: &[Entry] = routes! {
     /// Sets the endpoint of a region; an unknown region is added.
     PUT(Manage) "/tidegate/v1/regions/{region}" => register, idempotent(), takes::<RegionEndpoint>();
     /// Makes a region the active one, and moves the jobs there; otherwise the status is 409, with the reason.
-    POST(Manage) "/tidegate/v1/regions/{region}/failover" => failover, answers::<bool>();
+    POST(Manage) "/tidegate/v1/regions/{region}/failover" => failover, answers::<bool>(), asks::<FailoverOptions>();
     /// Moves the jobs back to a region that has answered for long enough; otherwise the status is 409, with the reason.
     POST(Manage) "/tidegate/v1/regions/{region}/fail-back" => fail_back, answers::<bool>();
 };
@@ -170,12 +172,21 @@ async fn switch(
     Ok(HttpResponse::Ok().json(true))
 }
 
+#[derive(Default, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "kebab-case")]
+struct FailoverOptions {
+    /// Also moves jobs that were unprotected when their region was lost; some output appears twice.
+    allow_repeats: bool,
+}
+
 async fn failover(
     region: Path<String>,
+    options: Query<FailoverOptions>,
     cluster: Data<Cluster>,
     monitor: Mailbox<RegionMonitor>,
 ) -> Answer {
-    switch(&cluster, &monitor, Switch::Failover, region.into_inner()).await
+    let order = if options.allow_repeats { Switch::FailoverWithRepeats } else { Switch::Failover };
+    switch(&cluster, &monitor, order, region.into_inner()).await
 }
 
 async fn fail_back(

@@ -154,9 +154,9 @@ async fn checkpoint(
         Ok(()) => {
             tracing::debug!(job, run, checkpoint = id, "recorded a complete checkpoint");
             if let Some(monitor) = &monitor {
-                let _ = monitor.tell(Note::Completed { job, checkpoint: id });
+                let _ = monitor.tell(Note::Completed { job: job.clone(), checkpoint: id });
             }
-            Recording::Recorded
+            copies::wait_for_release(&cluster, &job, run, id).await
         }
         Err(Refused::Older(newest)) => Recording::Older { newest: CheckpointId(newest) },
         // The run was replaced, or the job has ended: this master must stop.

@@ -12,7 +12,7 @@ use tidegate_actors::journal::shortened;
 use tidegate_engine::checkpoint::Checksum;
 use tidegate_engine::metrics::Histogram;
 
-/// The copies that run at a time.
+/// The copies that run at a time, beside those of protected jobs.
 const MAX_RUNNING: usize = 16;
 
 /// The whole copies of a job that may wait until they are recorded.
@@ -269,8 +269,16 @@ impl Copies {
             (job.placement.target.is_none(), copy.map(|copy| copy.created))
         });
 
-        let running = self.jobs.values().flat_map(|copies| &copies.running).count();
-        for (id, job) in due.into_iter().take(MAX_RUNNING.saturating_sub(running)) {
+        // The output of a protected job must not wait for the large copies of others.
+        let is_urgent = |job: &JobRecord| job.placement.protection.is_some();
+        let (urgent, others): (Vec<_>, Vec<_>) =
+            due.into_iter().partition(|(_, job)| is_urgent(job));
+        let running = self.jobs.iter().filter(|(id, copies)| {
+            copies.running.is_some() && !view.cluster_state.jobs.get(*id).is_some_and(is_urgent)
+        });
+        let room = MAX_RUNNING.saturating_sub(running.count());
+
+        for (id, job) in urgent.into_iter().chain(others.into_iter().take(room)) {
             self.start_copy(id, job, copier, view.now);
         }
     }
@@ -354,10 +362,10 @@ impl Running {
 impl JobCopies {
     /// Returns `true` if the job's newest checkpoint may be ordered now.
     fn is_ready(&self, view: &RegionView<'_>, job: &JobRecord) -> bool {
-        let delay = match job.placement.target {
-            // A user waits for the move.
-            Some(_) => MIN_RETRY_DELAY_MS,
-            None => MIN_RETRY_DELAY_MS << self.failures.saturating_sub(1).min(6),
+        let delay = if is_awaited(job) {
+            MIN_RETRY_DELAY_MS
+        } else {
+            MIN_RETRY_DELAY_MS << self.failures.saturating_sub(1).min(6)
         };
         let has_waited = |(at, _): &(i64, String)| {
             !(0..delay.min(MAX_RETRY_DELAY_MS)).contains(&(view.now - at))
@@ -397,6 +405,11 @@ fn is_responsible(view: &RegionView<'_>, copier: Copier<'_>, subject: &str) -> b
         .is_some_and(|id| id == copier.id)
 }
 
+/// Returns `true` if a move or the output of a job waits for its copies.
+fn is_awaited(job: &JobRecord) -> bool {
+    job.placement.target.is_some() || job.placement.protection.is_some()
+}
+
 /// Returns `true` if a region should get the newest checkpoint of a job now.
 fn needs_copy(view: &RegionView<'_>, job: &JobRecord, region: &str) -> bool {
     let placement = &job.placement;
@@ -420,7 +433,7 @@ fn needs_copy(view: &RegionView<'_>, job: &JobRecord, region: &str) -> bool {
     let returned = view.state(region).and_then(|state| state.returned);
     let is_due = returned > Some(copy.created)
         || age >= millis(view.settings.replication_interval)
-        || placement.target.is_some()
+        || is_awaited(job)
         || copy.id <= placement.last_checkpoint.max(placement.upgraded_after);
     copy.id < newest && is_due
 }

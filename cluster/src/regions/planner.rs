@@ -1,5 +1,6 @@
 //! Decides which regions are lost or excluded, which one is active, and which jobs move now.
 
+use super::protection::OutputWaits;
 use super::{RegionView, Switch, failover_obstacle, lasting_obstacle, slot_obstacle, take_slots};
 use crate::registry::{Activation, Command, JobRecord, MoveTarget, RegionChange};
 use std::cmp::Reverse;
@@ -39,10 +40,11 @@ struct Chase {
     held_since: Option<i64>,
 }
 
-/// Plans moves. It only remembers how late the copies of planned moves are, so a new leader can start with an empty one.
+/// Plans moves. It only remembers how late copies are, so a new leader can start with an empty one.
 #[derive(Debug, Default)]
 pub(crate) struct Planner {
     chases: BTreeMap<String, Chase>,
+    output_waits: OutputWaits,
 }
 
 impl Planner {
@@ -67,6 +69,7 @@ impl Planner {
             view.update_region(region, &mut plan.commands);
         }
         plan.commands.extend(view.change_active());
+        self.output_waits.suspend_overdue(view, &mut plan.commands);
 
         let mut free = view.free_slots();
         // Jobs that don't run get the free slots first.
@@ -138,6 +141,7 @@ impl<'a> RegionView<'a> {
                 jobs: Vec::new(),
                 region: standby.to_owned(),
                 activation: Some(Activation::Loss),
+                allows_repeats: false,
                 at: self.now,
             });
         }
@@ -155,6 +159,7 @@ impl<'a> RegionView<'a> {
             jobs: vec![id.to_owned()],
             region: job.placement.region.clone(),
             activation: None,
+            allows_repeats: false,
             at: self.now,
         })
     }
@@ -308,13 +313,13 @@ impl<'a> RegionView<'a> {
         change.last_checkpoint = job.highest_checkpoint();
         let repeated = copy.map_or(0, |copy| stopped.saturating_sub(copy.created));
         change.repeated_ms = repeated.try_into().unwrap_or(0);
-        change.text = move_text(&change);
+        change.text = move_text(&change, job);
         change
     }
 }
 
 /// Returns the event of a move.
-fn move_text(change: &RegionMove) -> String {
+fn move_text(change: &RegionMove, job: &JobRecord) -> String {
     let RegionMove { from, to, .. } = change;
     let checkpoint = change.checkpoint;
     if !change.is_failover {
@@ -328,8 +333,9 @@ fn move_text(change: &RegionMove) -> String {
 
     let seconds = change.repeated_ms as f64 / 1000.0;
     let first = checkpoint + 1;
-    let last = change.last_checkpoint;
+    let last = job.released_checkpoint();
     let doubled = match last.saturating_sub(checkpoint) {
+        0 if job.placement.protection.is_some() => "; no committed output appears twice".to_owned(),
         0 => String::new(),
         1 => format!("; the output of checkpoint {last} may appear twice"),
         _ => format!("; the output of checkpoints {first} to {last} may appear twice"),

@@ -93,6 +93,8 @@ impl<'a> RegionView<'a> {
         shown.copy_location = copy.map(|copy| copy.location.clone());
         shown.copy_age_ms = copy.map(|copy| (self.now - copy.created).max(0) as u64);
         shown.copy_error = details.copies.failure_of(id).map(str::to_owned);
+        shown.is_protected = self.is_protected(job);
+        shown.released_checkpoint = placement.protection.map(|protection| protection.released);
         shown.waits.clone_from(&job.waits);
         shown.last_move.clone_from(&placement.last_move);
 
@@ -222,12 +224,24 @@ fn job_text(job: &JobRegionStatus) -> String {
         (Some(reason), ..) => format!("waits: {reason}"),
         (_, Some(obstacle), ..) => format!("can't move: {obstacle}"),
         (_, _, Some(target), _) => format!("moves to {target}"),
+        _ if job.is_protected == Some(true) => "a loss would repeat no output".to_owned(),
         (.., Some(age)) => format!("a loss would repeat {} s", age / 1000),
         (.., None) => "has not started yet".to_owned(),
     };
+
+    // Each checkpoint waits for a moment, which is only worth a word while no copy can come.
+    let is_stuck = job.standby.is_none() || job.copy_error.is_some();
+    let protection = match job.is_protected {
+        Some(_) if is_stuck && job.checkpoint > job.released_checkpoint => {
+            "its output waits for a copy; "
+        }
+        Some(false) => "unprotected; ",
+        _ => "",
+    };
+
     match &job.copy_error {
-        Some(error) => format!("{text}; its last copy failed: {error}"),
-        None => text,
+        Some(error) => format!("{protection}{text}; its last copy failed: {error}"),
+        None => format!("{protection}{text}"),
     }
 }
 

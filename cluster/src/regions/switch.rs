@@ -8,6 +8,8 @@ use crate::registry::{Activation, Command, JobRecord};
 pub(crate) enum Switch {
     /// Moves the jobs of the active region and of lost ones, at any time.
     Failover,
+    /// Does the same, even if protected jobs repeat output.
+    FailoverWithRepeats,
     /// Moves jobs back to a region that has proved to be stable.
     FailBack,
 }
@@ -38,7 +40,7 @@ impl RegionView<'_> {
                 (_, Some(chosen)) if chosen == region => true,
                 _ if takes_only_own => false,
                 (_, None) => true,
-                (Switch::Failover, _) if placement.region == self.active() => true,
+                _ if switch != Switch::FailBack && placement.region == self.active() => true,
                 _ => is_stranded || placement.target.is_some(),
             }
         };
@@ -58,6 +60,8 @@ impl RegionView<'_> {
             jobs,
             region: region.to_owned(),
             activation: (!takes_only_own).then_some(Activation::Planned),
+            allows_repeats: switch == Switch::FailoverWithRepeats
+                && self.cluster_state.knows_protection(),
             at: self.now,
         })
     }

@@ -5,7 +5,7 @@ use crate::registry::{Command, Refused, WorkerSite};
 use std::collections::BTreeSet;
 use tidegate_actors::cluster_client::{
     CheckpointEntry, CopyEnd, CopyOrder, CopyReport, CopyTask, JOB_REGION_VARIABLE, JobEnd,
-    JobSpec, JobTraits, OrderAnswer, RegionMove, RegionsStatus, epoch_folder,
+    JobSpec, JobTraits, OrderAnswer, ProtectionSettings, RegionMove, RegionsStatus, epoch_folder,
 };
 use tidegate_actors::journal::JobStatus;
 
@@ -42,7 +42,7 @@ impl Leader {
             endpoints: BTreeMap::new(),
             health_check_paths: BTreeMap::new(),
         };
-        let cluster_state = ClusterState { version: 4, ..ClusterState::default() };
+        let cluster_state = ClusterState { version: 6, ..ClusterState::default() };
         Leader {
             settings,
             cluster_state,
@@ -161,9 +161,21 @@ impl Leader {
         self.apply(Command::PlaceJob { job, region });
         self.apply(begin);
         self.apply(self.report(id));
-        let traits = JobTraits { storage: "/{region}".to_owned(), bound: bound.map(str::to_owned) };
+        let traits = JobTraits {
+            storage: "/{region}".to_owned(),
+            bound: bound.map(str::to_owned),
+            protection: None,
+        };
         let (job, run) = (id.to_owned(), 1);
         self.apply(Command::DescribeJob { job, run, traits });
+    }
+
+    /// Lets the output of a job wait for its copies.
+    fn protect(&mut self, id: &str, standby_timeout_ms: Option<u64>) {
+        let record = &self.cluster_state.jobs[id];
+        let mut traits = record.placement.traits.clone().expect("it has started");
+        traits.protection = Some(ProtectionSettings { standby_timeout_ms });
+        self.apply(Command::DescribeJob { job: id.to_owned(), run: record.run, traits });
     }
 
     fn apply(&mut self, command: Command) {
@@ -259,4 +271,5 @@ impl Leader {
 
 mod copying;
 mod moving;
+mod protecting;
 mod simulation;

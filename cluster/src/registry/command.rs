@@ -304,6 +304,10 @@ pub enum Command {
         region: String,
         /// The reason why the region becomes the active one, if it does.
         activation: Option<Activation>,
+        /// `true` if the user accepts that protected jobs repeat output. Only a cluster state that
+        /// [knows protection](super::ClusterState::knows_protection) may have it.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        allows_repeats: bool,
         /// Time of the decision.
         at: i64,
     },
@@ -346,6 +350,16 @@ pub enum Command {
         seen: u64,
         /// Time of the submission.
         at: i64,
+    },
+    /// Lets a protected job commit without copies, until the next one is recorded. The scheduler sends it when the standby is
+    /// away. Only a cluster state that [knows protection](super::ClusterState::knows_protection) has such jobs.
+    SuspendProtection {
+        /// The job's id.
+        job: String,
+        /// The run whose output waits.
+        run: u64,
+        /// The newest released checkpoint. If a copy has released another one meanwhile, the command is rejected.
+        released: u64,
     },
 }
 

@@ -94,7 +94,13 @@ impl ClusterState {
         job: &str,
         checkpoint: CheckpointEntry,
     ) -> Result<(), Refused> {
-        self.job_in_run(job, checkpoint.run)?.complete_checkpoint(checkpoint)
+        let record = self.job_in_run(job, checkpoint.run)?;
+        record.complete_checkpoint(checkpoint.clone())?;
+
+        if let Some(protection) = &mut record.placement.protection {
+            protection.note_completion(&checkpoint);
+        }
+        Ok(())
     }
 
     pub(super) fn count_crash(&mut self, job: &str, run: u64, attempt: u32) -> Result<(), Refused> {

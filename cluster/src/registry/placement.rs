@@ -1,6 +1,6 @@
 //! The region of a job and its copies in others, and the commands that move it.
 
-use super::{Activation, ClusterState, JobRecord, Leftover, Refused};
+use super::{Activation, ClusterState, JobRecord, Leftover, Protection, Refused};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use tidegate_actors::cluster_client::{
@@ -33,6 +33,9 @@ pub struct Placement {
     /// The last checkpoint of the program before that. Copies up to it may not fit the present program.
     #[serde(skip_serializing_if = "is_zero")]
     pub unfit_until: u64,
+    /// The state of its protection, if its program asks for one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub protection: Option<Protection>,
 }
 
 pub(super) fn is_zero(number: &u64) -> bool {
@@ -46,6 +49,9 @@ pub struct MoveTarget {
     pub region: String,
     /// Time of the order.
     pub since: i64,
+    /// `true` if the user accepts that a failover repeats output of a protected job.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allows_repeats: bool,
 }
 
 impl Placement {
@@ -88,6 +94,7 @@ impl JobRecord {
         let has_state = match copy {
             // Only this makes a planned move exact: no output after the checkpoint is committed.
             Some(copy) if !change.is_failover && copy.id != self.newest_checkpoint() => false,
+            Some(copy) if change.is_failover && !self.can_fail_over_from(copy.id) => false,
             Some(copy) => copy.id == change.checkpoint,
             None => self.has_never_started(),
         };
@@ -116,6 +123,14 @@ impl JobRecord {
             self.checkpoints.push(copy.clone());
         }
 
+        // The user's consent holds for one move, and a suspension for one standby.
+        if let Some(target) = &mut placement.target {
+            target.allows_repeats = false;
+        }
+        if let Some(protection) = &mut placement.protection {
+            protection.is_suspended = false;
+        }
+
         placement.region.clone_from(&change.to);
         placement.epoch += 1;
         placement.last_checkpoint = change.last_checkpoint;
@@ -141,7 +156,11 @@ impl ClusterState {
         run: u64,
         traits: JobTraits,
     ) -> Result<(), Refused> {
-        self.job_in_run(job, run)?.placement.traits = Some(traits);
+        let record = self.job_in_run(job, run)?;
+        // An upgrade may protect a job that has committed output already.
+        let protection = Protection { released: record.released_checkpoint(), is_suspended: false };
+        record.placement.protection = traits.protection.map(|_| protection);
+        record.placement.traits = Some(traits);
         Ok(())
     }
 
@@ -163,6 +182,10 @@ impl ClusterState {
             return Err(Refused::Older(newer.id));
         }
 
+        if let Some(protection) = &mut placement.protection {
+            protection.note_copy(checkpoint.id);
+        }
+
         // The folders of earlier epochs are deleted once no copy in them is needed.
         let last = placement.last_checkpoint;
         placement.copies.retain(|_, copy| copy.id > last);
@@ -173,19 +196,18 @@ impl ClusterState {
     pub(super) fn move_jobs(
         &mut self,
         jobs: &[String],
-        region: String,
+        target: MoveTarget,
         activation: Option<Activation>,
-        since: i64,
     ) {
         for job in jobs {
             if let Ok(JobRecord { placement, .. }) = self.running_job(job) {
-                let moves = placement.region != region;
-                placement.target = moves.then(|| MoveTarget { region: region.clone(), since });
+                let moves = placement.region != target.region;
+                placement.target = moves.then(|| target.clone());
             }
         }
 
         if activation.is_some() {
-            self.regions.active = region;
+            self.regions.active = target.region;
             self.regions.activation = activation;
         }
     }

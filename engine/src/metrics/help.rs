@@ -107,6 +107,7 @@ const HELP: Descriptions = &[
         "replication.lag.seconds",
         "Seconds of work that the job would repeat if it lost its region now.",
     ),
+    ("replication.protected", "1 if a live standby covers all of the job's output, otherwise 0."),
     (
         "replication.seconds",
         "Seconds from the completion of a checkpoint until its copy is recorded.",

@@ -23,6 +23,9 @@ pub struct MasterRegion {
     pub is_failover: bool,
     /// The planned move with which this run starts, in words.
     pub moved: Option<String>,
+    /// `true` if all JobManagers can hold output back until its checkpoint is copied. Older ones ignore that request.
+    #[serde(default)]
+    pub can_protect: bool,
 }
 
 impl MasterRegion {

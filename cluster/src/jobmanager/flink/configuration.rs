@@ -29,6 +29,8 @@ const SETTINGS: &[(&str, &[&str], Form)] = &[
     ("execution.checkpointing.num-retained", &["state.checkpoints.num-retained"], Form::Text),
     ("execution.checkpointing.externalized-checkpoint-retention", &[], Form::Word),
     ("execution.checkpointing.tolerable-failed-checkpoints", &[], Form::Text),
+    ("execution.checkpointing.regions", &[], Form::Text),
+    ("execution.checkpointing.standby-timeout", &[], Form::Text),
     (
         "execution.checkpointing.unaligned.enabled",
         &["execution.checkpointing.unaligned"],

@@ -21,6 +21,7 @@ pub(super) fn render(term: u64, view: &RegionView<'_>, lead: &Lead) -> String {
         add_region(region, lead, &mut samples, &mut times);
     }
     samples.extend(status.jobs.iter().filter_map(|job| lag_of(view, job)));
+    samples.extend(status.jobs.iter().filter_map(protection_of));
     let interval = view.settings.replication_interval.as_secs_f64();
     samples.push(sample("replication", "interval.seconds", &[], interval));
 
@@ -74,6 +75,11 @@ fn lag_of(view: &RegionView<'_>, job: &JobRegionStatus) -> Option<MetricSample> 
     let seconds = job.copy_age_ms.unwrap_or(job_age_ms) as f64 / 1000.0;
     let labels = [("job_id", job.id.as_str()), ("job_name", job.name.as_str())];
     Some(sample("replication", "lag.seconds", &labels, seconds))
+}
+
+fn protection_of(job: &JobRegionStatus) -> Option<MetricSample> {
+    let labels = [("job_id", job.id.as_str()), ("job_name", job.name.as_str())];
+    Some(sample("replication", "protected", &labels, f64::from(job.is_protected?)))
 }
 
 fn counter(group: &str, name: &str, labels: &[(&str, &str)], count: u64) -> MetricSample {

@@ -8,6 +8,7 @@ use crate::registry::{Command, JobRecord};
 use std::time::{Duration, Instant};
 use tidegate_actors::cluster_client::{JobTraits, MasterReport, storage_in};
 use tidegate_actors::journal::{JobStatus, shortened};
+use tidegate_actors::ledger::Recording;
 
 /// The longest wait of a request to record a checkpoint that is held back. Its master repeats it.
 const HOLD_TIMEOUT: Duration = Duration::from_secs(3);
@@ -59,6 +60,24 @@ pub(crate) async fn stays_held(
             return Ok(true);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Waits until sinks may commit a complete checkpoint, and returns the answer for its master.
+///
+/// After [`Recording::Unknown`], the master repeats its request here. The status 503 would send it to the other JobManagers,
+/// and those of a lost standby cost it a timeout each.
+pub(crate) async fn wait_for_release(cluster: &Cluster, job: &str, run: u64, id: u64) -> Recording {
+    let deadline = tokio::time::Instant::now() + HOLD_TIMEOUT;
+    let mut changes = cluster.replica.changes();
+    loop {
+        // Even a leader that was replaced may answer, because a release is never taken back.
+        if let Some(answer) = cluster.replica.read(|state| state.answer_for(job, run, id)) {
+            return answer;
+        }
+        if !matches!(tokio::time::timeout_at(deadline, changes.changed()).await, Ok(Ok(()))) {
+            return Recording::Unknown;
+        }
     }
 }
 

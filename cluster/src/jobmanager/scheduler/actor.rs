@@ -15,6 +15,7 @@ use crate::jobmanager::http::{Failure, part};
 use crate::jobmanager::region_monitor::{GetSigns, RegionMonitor, Signs};
 use crate::jobmanager::state::{Cluster, Heartbeat, Sessions, master_key};
 use crate::raft::{Leadership, Replica, Unconfirmed};
+use crate::regions::suspend_without_regions;
 use crate::registry::Command;
 use actix::{ActorFutureExt, WrapFuture};
 use actix_web::{FromRequest, HttpRequest, dev::Payload};
@@ -238,7 +239,7 @@ impl Scheduler {
                     let _ = self.monitor.tell(pass);
                     commands
                 }
-                None => view.decide(state),
+                None => suspend_without_regions(state).chain(view.decide(state)).collect(),
             };
             commands.extend(cluster.missing_history(state));
             Some(commands)

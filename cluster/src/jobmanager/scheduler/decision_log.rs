@@ -93,6 +93,9 @@ fn log_regions(command: &Command) {
                 tracing::info!("region {region} has the endpoint {endpoint}");
             }
         },
+        Command::SuspendProtection { job, .. } => {
+            tracing::warn!(job, "the job continues unprotected: no standby copies its checkpoints");
+        }
         Command::MoveJobs { jobs, region, activation, .. } => match (activation, jobs.len()) {
             (Some(Activation::Loss), _) => {
                 tracing::warn!("{region} takes over as the active region")

@@ -53,7 +53,12 @@ fn latest_restarts(job: &JobRecord) -> Vec<JobRestart> {
 }
 
 /// Returns the region of a job's master. `fallback` is that of its TaskManager, for a job without a recorded region.
-fn master_region(job: &JobRecord, run: u64, fallback: Option<&str>) -> Option<MasterRegion> {
+fn master_region(
+    state: &ClusterState,
+    job: &JobRecord,
+    run: u64,
+    fallback: Option<&str>,
+) -> Option<MasterRegion> {
     let placement = &job.placement;
     let name = if placement.region.is_empty() { fallback? } else { placement.region.as_str() };
     let last_move = placement.last_move.as_ref();
@@ -64,10 +69,9 @@ fn master_region(job: &JobRecord, run: u64, fallback: Option<&str>) -> Option<Ma
         epoch: placement.epoch,
         last_checkpoint: placement.last_checkpoint,
         restore_from: placement.restore_from.clone(),
-        // A planned move may follow a failover before the job has taken a checkpoint.
-        is_failover: last_move
-            .is_some_and(|change| change.is_failover || change.checkpoint < change.last_checkpoint),
+        is_failover: job.can_repeat_output(),
         moved: planned.map(|change| change.text.clone()),
+        can_protect: state.knows_protection(),
     })
 }
 
@@ -101,7 +105,7 @@ pub(super) fn orders_for(
                     has_stopped: job.has_stopped(),
                     crashes: job.crashes.count,
                     restarts: latest_restarts(job),
-                    region: master_region(job, run.number, region),
+                    region: master_region(state, job, run.number, region),
                     takes_over: run.number != job.run,
                     resume_at: job.handovers.resume_at,
                 };

@@ -9,6 +9,7 @@ use std::collections::{BTreeSet, VecDeque};
 use tidegate_actors::cluster_client::{
     CheckpointEntry, CopyEnd, CopyOrder, CopyReport, CopyTask, FetchTask, RegionMove,
 };
+use tidegate_actors::ledger::Recording;
 
 /// The seeds that `make test` runs. `TIDEGATE_SEED` selects one.
 const SEEDS: u64 = 200;
@@ -22,8 +23,12 @@ const HEALTHY_TICKS: u64 = 90;
 /// The silence after which a TaskManager is lost.
 const TIMEOUT_MS: i64 = 2000;
 
+/// The job whose output waits for its copies.
+const PROTECTED: &str = "protected";
+
 /// The jobs, with the region that they name and the reason why they are bound.
-const JOBS: [(&str, Option<&str>, Option<&str>); 3] = [
+const JOBS: [(&str, Option<&str>, Option<&str>); 4] = [
+    (PROTECTED, None, None),
     ("free", None, None),
     ("western", Some("west"), None),
     ("bound", None, Some("sink 'totals' writes files")),
@@ -49,7 +54,7 @@ struct Master {
     prefix: String,
     /// The number of its latest checkpoint.
     last: u64,
-    /// `true` while that checkpoint is not recorded.
+    /// `true` while that checkpoint is not recorded and released.
     waits: bool,
 }
 
@@ -66,8 +71,12 @@ struct World {
     /// Commands that are not applied yet, in the order of the log.
     proposed: VecDeque<Command>,
     held: BTreeSet<String>,
-    /// The highest checkpoint of each job whose output sinks may have committed.
+    /// The highest recorded checkpoint of each job. Unless it is protected, sinks may have committed that output.
     committed: BTreeMap<String, u64>,
+    /// The highest checkpoint that a master of the protected job was told to commit, and that no consent has covered.
+    visible: u64,
+    /// `true` if a user has allowed the next move of the protected job to repeat output.
+    has_consent: bool,
 }
 
 impl World {
@@ -90,11 +99,15 @@ impl World {
             proposed: VecDeque::new(),
             held: BTreeSet::new(),
             committed: BTreeMap::new(),
+            visible: 0,
+            has_consent: false,
         };
         (0..3).for_each(|_| world.step(false));
         for (job, region, bound) in JOBS {
             world.leader.submit(job, region, bound);
         }
+        let standby_timeout_ms = [None, Some(1000), Some(4000)][world.dice.usize(..3)];
+        world.leader.protect(PROTECTED, standby_timeout_ms);
         world
     }
 
@@ -116,7 +129,8 @@ impl World {
                 }
             }
             3..5 => {
-                let switch = [Switch::Failover, Switch::FailBack][self.dice.u64(..2) as usize];
+                let switches = [Switch::Failover, Switch::FailoverWithRepeats, Switch::FailBack];
+                let switch = switches[self.dice.usize(..3)];
                 self.proposed.extend(self.leader.view().switch(switch, region));
             }
             5 => self.replace_leader(),
@@ -219,6 +233,8 @@ impl World {
             let is_here = newest.location.starts_with(&format!("/{region}/"));
             assert!(is_here && self.stored.contains(&newest.location), "{newest:?} in {region}");
         }
+        let start = record.newest_checkpoint();
+        assert!(job != PROTECTED || start >= self.visible, "it repeats output: {record:#?}");
         let first = self.leader.entry(job, &region, 0).location;
         let prefix = first.trim_end_matches('0').to_owned();
         let last = self.numbers(&prefix).pop().unwrap_or(0);
@@ -250,8 +266,14 @@ impl World {
     }
 
     fn take_checkpoint(&mut self, master: &mut Master) {
-        let job = &self.leader.cluster_state.jobs[master.job];
-        master.waits &= job.run != master.run || job.newest_checkpoint() < master.last;
+        let state = &self.leader.cluster_state;
+        let is_released = state.jobs[master.job].newest_checkpoint() >= master.last
+            && state.answer_for(master.job, master.run, master.last) == Some(Recording::Recorded);
+        if master.waits && is_released && master.job == PROTECTED {
+            self.visible = self.visible.max(master.last);
+        }
+        master.waits &= !is_released;
+
         if !master.waits && self.dice.u64(..2) == 0 {
             (master.last, master.waits) = (master.last + 1, true);
             self.stored.insert(format!("{}{}", master.prefix, master.last));
@@ -337,7 +359,15 @@ impl World {
                     assert!(checkpoint.id > highest, "{checkpoint:?} reuses a number");
                 }
                 Command::Begin { job, region: Some(change), .. } if is_applied => {
-                    self.check_move(&job, &change, before)
+                    self.check_move(&job, &change, before);
+                    if job == PROTECTED {
+                        self.check_protected_move(&change);
+                    }
+                }
+                Command::MoveJobs { jobs, allows_repeats, .. }
+                    if jobs.iter().any(|job| job == PROTECTED) =>
+                {
+                    self.has_consent = allows_repeats;
                 }
                 _ => {}
             }
@@ -350,6 +380,17 @@ impl World {
         assert!(change.is_failover || change.checkpoint == newest, "{change:?}");
         let committed = self.committed.get(job).copied().unwrap_or(0);
         assert_eq!(change.last_checkpoint, committed, "it names all that may repeat");
+    }
+
+    /// Checks that the protected job resumes below its visible output only with consent, and that its sinks know it.
+    fn check_protected_move(&mut self, change: &RegionMove) {
+        let has_consent = std::mem::take(&mut self.has_consent);
+        let job = &self.leader.cluster_state.jobs[PROTECTED];
+        if change.checkpoint < self.visible {
+            assert!(has_consent && job.can_repeat_output(), "it repeats output: {job:#?}");
+            self.visible = change.checkpoint;
+        }
+        assert!(has_consent || !change.is_failover || !job.can_repeat_output(), "{job:#?}");
     }
 
     /// Checks that the record names no copy that can't be restored.
@@ -375,6 +416,7 @@ impl World {
             assert!(copy > before.get(id).copied(), "{id} has no new copy: {job:#?}");
             assert!(id == "bound" || job.placement.target.is_none(), "{job:#?}");
         }
+        assert!(Some(&self.visible) > before.get(PROTECTED), "its output still waits");
         let regions = &view.cluster_state.regions;
         let mut states = regions.states.values();
         assert!(states.all(|region| region.lost.is_none() && !region.is_excluded));

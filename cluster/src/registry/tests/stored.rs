@@ -189,6 +189,29 @@ fn commands_and_the_record_of_regions_keep_their_stored_form() {
     assert_eq!(serde_json::from_value::<ClusterState>(stored).ok(), Some(state));
 }
 
+/// The commands of version 6, which follow those about regions.
+const PROTECTION_COMMANDS: &str = r#"
+{"DescribeJob":{"job":"a","run":2,"traits":{"storage":"/{region}","bound":null,"protection":{"standby_timeout_ms":10000}}}}
+{"SuspendProtection":{"job":"a","run":2,"released":4}}
+{"MoveJobs":{"jobs":["a"],"region":"east","activation":"Planned","allows_repeats":true,"at":10}}
+"#;
+
+#[test]
+fn the_protection_of_a_job_keeps_its_stored_form() {
+    let mut state = ClusterState::default();
+    for line in REGION_COMMANDS.trim().lines().chain(PROTECTION_COMMANDS.trim().lines()) {
+        let command: Command = serde_json::from_str(line).expect(line);
+        assert_eq!(serde_json::to_string(&command).expect("it is JSON"), line);
+        assert_eq!(state.apply(command), Ok(()), "{line}");
+    }
+
+    let stored = serde_json::to_value(&state).expect("it is JSON");
+    let placement = &stored["jobs"]["a"]["placement"];
+    assert_eq!(placement["protection"], serde_json::json!({ "released": 4, "is_suspended": true }));
+    assert_eq!(placement["target"]["allows_repeats"], true);
+    assert_eq!(serde_json::from_value::<ClusterState>(stored).ok(), Some(state));
+}
+
 #[test]
 fn decisions_keep_their_stored_form_and_are_recorded_once() {
     let load = r#"{"parallelism":2,"key_groups":128,"arriving":30.0,"processed":20.0,"backlog":7,"busy":2.0,"cpu":1.5,"busiest":1.0,"needed_cores":3.0,"obstacle":null,"has_failing_checkpoints":false,"is_bounded":false}"#;

@@ -193,7 +193,7 @@ pub enum RegionCommand {
     /// Set the URL at which clients reach a region, which the cluster then checks
     Register(RegisterArgs),
     /// Make a region the active one, and move the jobs there
-    Failover(SwitchArgs),
+    Failover(FailoverArgs),
     /// Move the jobs back to a region, once it has answered for cross-region.region-timeout
     FailBack(SwitchArgs),
 }
@@ -226,6 +226,16 @@ pub struct SwitchArgs {
     pub(super) detach: bool,
     #[command(flatten)]
     pub(super) cluster: ClusterArgs,
+}
+
+/// The options of `tidegate region failover`.
+#[derive(Args)]
+pub struct FailoverArgs {
+    /// Also move jobs that were unprotected when their region was lost; some output appears twice
+    #[arg(long)]
+    pub(super) allow_repeats: bool,
+    #[command(flatten)]
+    pub(super) switch: SwitchArgs,
 }
 
 /// The options of commands that list something.

@@ -28,7 +28,10 @@ pub(crate) fn region(command: &RegionCommand) -> Outcome {
             managers.register_region(region, endpoint)?;
             Ok(format!("registered {endpoint} as the endpoint of {region}\n"))
         }
-        RegionCommand::Failover(arguments) => switch(arguments, "failover"),
+        RegionCommand::Failover(arguments) if arguments.allow_repeats => {
+            switch(&arguments.switch, "failover?allow-repeats=true")
+        }
+        RegionCommand::Failover(arguments) => switch(&arguments.switch, "failover"),
         RegionCommand::FailBack(arguments) => switch(arguments, "fail-back"),
     }
 }

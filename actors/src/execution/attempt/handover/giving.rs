@@ -33,7 +33,7 @@ type Taken = Result<CheckpointId, String>;
 /// The progress of one handover.
 #[derive(Default)]
 struct Progress {
-    /// The longest time that a base has taken.
+    /// The longest time that a base has taken, including any wait for its copy in another region.
     base_time: Duration,
     /// `true` once the next run has received a base to load.
     is_loading: bool,
