@@ -218,7 +218,7 @@ parquet-files: setup ## Compare the rows of the Parquet files in FOLDER=path wit
 failover: setup ## Kill the leading JobManager KILLS=n times; a next one after more than 1 s, or a gap of 100 ms in the output, is an error
 	@TIDEGATE_KILLS='$(or $(KILLS),20)' TIDEGATE_LEADS_MS=1000 TIDEGATE_GAP_MS=100 .ci/cluster leads_within failover ticks
 
-region-failover: setup ## Lose a region LOSSES=n times, move jobs and copy checkpoints; records elsewhere after more than 10 s are an error
+region-failover: setup ## Lose a region LOSSES=n times, move jobs and copy checkpoints; records elsewhere after more than 10 s, or repeats of a protected job, are an error
 	@LOSSES='$(LOSSES)' CLUSTERS='$(CLUSTERS)' .ci/regions failover
 
 region-faults: setup ## Delay, drop and cut the traffic between regions, for FAULT_SECONDS=n in each way

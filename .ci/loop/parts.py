@@ -178,7 +178,8 @@ PARTS = [
         "regions",
         Stage.SYSTEMS,
         integration("cluster", "regions::"),
-        paths="^cluster/src/(regions|copier|raft|jobmanager/(.*region|relay))|^integration-tests/.*/(regions|wan)",
+        ["kafka", "postgres"],
+        paths="^cluster/src/(regions|registry/p|copier|raft|jobmanager/(.*region|relay))|^integration-tests/.*/(regions|wan|tunnels)",
     ),
     Part("browser", Stage.SYSTEMS, integration("dashboard"), paths="^actors/src/http|/dashboard/"),
     Part(

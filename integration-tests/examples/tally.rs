@@ -37,12 +37,23 @@ struct Arguments {
     /// Promise that all regions share that folder
     #[arg(long, requires = "files")]
     in_all_regions: bool,
+    /// Also write the numbers into a topic, exactly once
+    #[arg(long, num_args = 2, value_names = ["BROKER", "TOPIC"])]
+    kafka: Vec<String>,
+    /// Also write the numbers into a table
+    #[arg(long, num_args = 2, value_names = ["URL", "TABLE"])]
+    postgres: Vec<String>,
     #[command(flatten)]
     env: EnvArgs,
 }
 
 /// A number, and `true` if the count of its key is right.
 type Checked = (u64, bool);
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Row {
+    number: i64,
+}
 
 /// The sink. Its transactions stay in the checkpoint until they are committed.
 struct Server {
@@ -222,28 +233,44 @@ impl KeyedProcessFunction<u64, u64> for Count {
     }
 }
 
-fn count(numbers: DataStream<u64, impl Upstream<Out = u64>>, sink: Server, kilobytes: u64) {
-    numbers
+fn count(numbers: DataStream<u64, impl Upstream<Out = u64>>, arguments: &Arguments) -> Result {
+    let mut checked = numbers
         .parallelism(1)
         .key_by(|number| number / BLOCK % KEYS)
-        .process(Count { kilobytes: kilobytes / KEYS })
-        .sink("server", Transactional::new(sink));
+        .process(Count { kilobytes: arguments.kilobytes / KEYS })
+        .boxed();
+
+    if let [broker, topic] = &arguments.kafka[..] {
+        let sink = KafkaSink::json().bootstrap_servers(broker).topic(topic).exactly_once(topic);
+        let (branch, rest) = checked.fork();
+        branch.map(|(number, _)| number).sink("topic", sink.build()?);
+        checked = rest.boxed();
+    }
+    if let [url, table] = &arguments.postgres[..] {
+        let (branch, rest) = checked.fork();
+        let rows = branch.map(|(number, _)| Row { number: number as i64 });
+        rows.sink("table", PostgresSink::table(table).url(url));
+        checked = rest.boxed();
+    }
+
+    let server = Server { address: arguments.server.clone(), connection: None };
+    checked.sink("server", Transactional::new(server));
+    Ok(())
 }
 
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
-    let env = StreamEnv::new(arguments.env);
-    let sink = Server { address: arguments.server, connection: None };
+    let env = StreamEnv::new(arguments.env.clone());
     if let Some(port) = arguments.port {
         let mut gateway = Gateway::default();
         let source = FunctionSource::new(move |context: &mut SourceContext<u64>| {
             gateway.poll(port, context)
         });
         let numbers = env.source("producer", source.unbounded().replayable());
-        count(numbers, sink, arguments.kilobytes);
+        count(numbers, &arguments)?;
     } else {
         let numbers = env.source("numbers", Generator::unbounded(|n| n));
-        count(numbers, sink, arguments.kilobytes);
+        count(numbers, &arguments)?;
     }
     if let Some(folder) = arguments.files {
         let mut sink = FileSink::json_lines(folder);

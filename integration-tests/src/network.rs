@@ -65,7 +65,7 @@ pub fn with_machines(machines: u8, body: impl FnOnce(Network)) {
     if is_inside() {
         return body(Network::new(machines));
     }
-    run_inside();
+    run_inside(&[]);
 }
 
 /// Returns `true` if this process is a test that has started itself again.
@@ -74,7 +74,7 @@ pub(crate) fn is_inside() -> bool {
 }
 
 /// Runs this test again in new namespaces, and fails if that run fails.
-pub(crate) fn run_inside() {
+pub(crate) fn run_inside(variables: &[(&str, &str)]) {
     if !is_possible() {
         return this_test::skip("clusters on several machines", ADVICE);
     }
@@ -86,6 +86,7 @@ pub(crate) fn run_inside() {
         .arg(std::env::current_exe().expect("Linux knows it"))
         .args(["--exact", &test, "--nocapture", "--test-threads=1"])
         .env(INSIDE, "1")
+        .envs(variables.iter().copied())
         .stdin(Stdio::null());
     let ended = again.output().expect("it has just worked");
     let said = String::from_utf8_lossy(&ended.stdout);

@@ -83,6 +83,18 @@ impl<'a> Tally<'a> {
         took.unwrap_or_default()
     }
 
+    /// Returns the time from `time` until a region has first committed records that were processed after it.
+    ///
+    /// # Panics
+    ///
+    /// Panics if it has not done so yet.
+    pub fn time_to_commit(&self, region: Region, time: SystemTime) -> Duration {
+        let output = self.receiver.output();
+        let mut later = output.commits.iter().filter(|commit| commit.prepared > time);
+        let first = later.find(|commit| commit.sender == self.address(region));
+        first.expect("it has committed").arrived.duration_since(time).unwrap_or_default()
+    }
+
     /// Returns the job's entry in the status of the regions, or `null` while no JobManager leads.
     pub fn status(&self) -> Value {
         self.regions.find("jobs", "id", &self.id)

@@ -86,10 +86,15 @@ pub fn with_wans(count: u8, body: impl FnOnce(Vec<Wan>)) {
         let wans = (0..count).map(|index| Wan::new(network.clone(), 1 + 3 * index));
         return body(wans.collect());
     }
+    enter_network(&[]);
+}
+
+/// Runs this test again with these variables, in a network in which it can create regions.
+pub(crate) fn enter_network(variables: &[(&str, &str)]) {
     if !is_possible() {
         return skip("regions", "install iproute2, and allow user namespaces and /dev/net/tun");
     }
-    run_inside();
+    run_inside(variables);
 }
 
 /// Runs a test with three regions. See [`with_wans`].

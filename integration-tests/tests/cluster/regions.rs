@@ -7,7 +7,9 @@ mod copies;
 mod links;
 mod losses;
 mod moves;
+mod protection;
 mod returns;
+mod targets;
 mod traffic;
 
 use integration_tests::dice::number;
