@@ -5,7 +5,8 @@ use super::failure::Failure;
 use super::recovery::Attempt;
 use super::rules::{AS_REPLICA, Rules};
 use super::statements::{
-    DELETE_MARKERS, MARK, delete_and_upsert, insert, note_keys, stale_identities,
+    DELETE_MARKERS, END_ABANDONED_COMMITS, MARK, delete_and_upsert, insert, note_keys,
+    stale_identities,
 };
 use super::sweep::SeenKeys;
 use super::table::Column;
@@ -75,6 +76,20 @@ impl Epoch {
             (&self.attempt.sink, Type::TEXT),
         ];
         Ok(session.client()?.execute_typed(MARK, &marker)? > 0)
+    }
+
+    /// Rolls back the commits that this epoch's attempt has left open. A lost machine closes no connection, so they would
+    /// block the recovery until their timeout. A client that is still alive retries, and finds the marker.
+    pub(super) fn end_abandoned_commits(&self, session: &mut Session) -> Result<(), Failure> {
+        let attempt: [(&(dyn ToSql + Sync), Type); 1] = [(&self.attempt.id, Type::TEXT)];
+        match session.client()?.execute_typed(END_ABANDONED_COMMITS, &attempt) {
+            // A server may forbid this, which only costs time.
+            Err(error) if error.as_db_error().is_some() => {
+                tracing::debug!("could not end the open commits of an earlier attempt: {error}");
+                Ok(())
+            }
+            ended => Ok(ended.map(drop)?),
+        }
     }
 
     /// Commits all rows in one transaction, unless they were committed before. With `cleans`, it also

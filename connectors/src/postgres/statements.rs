@@ -18,6 +18,12 @@ pub(super) const MARK: &str = "INSERT INTO tidegate_commits AS marker (attempt, 
     VALUES ($1, $2, $3, $4) ON CONFLICT (attempt, subtask) DO UPDATE \
     SET transaction = EXCLUDED.transaction, committed_at = now() WHERE marker.transaction < EXCLUDED.transaction";
 
+/// Ends the sessions that have locked a marker of an attempt, and whose client has fallen silent.
+pub(super) const END_ABANDONED_COMMITS: &str = "SELECT pg_terminate_backend(session.pid) \
+    FROM tidegate_commits marker JOIN pg_catalog.pg_stat_activity session ON session.backend_xid = marker.xmax \
+    WHERE marker.attempt = $1 AND session.usename = session_user \
+    AND session.wait_event = 'ClientRead' AND session.state_change < now() - interval '2 seconds'";
+
 /// Deletes the markers of earlier attempts. None of their processes keeps trying to commit for a whole day.
 pub(super) const DELETE_MARKERS: &str = "DELETE FROM tidegate_commits \
     WHERE sink = $1 AND attempt <> $2 AND committed_at < now() - interval '1 day'";

@@ -196,6 +196,7 @@ impl<T: Serialize> Rows<T> {
             self.adopt(&mut epoch);
             let written = epoch.clone();
             let committed = self.connection.retry(epoch.action(), move |session| {
+                written.end_abandoned_commits(session)?;
                 written
                     .commit(session, false)
                     .map_err(|failure| examine(session, failure, &[], &written, &[]).held())

@@ -216,6 +216,7 @@ fn an_unprotected_job_repeats_output_in_kafka_and_postgres_only_with_consent() {
         assert_eq!((targets.repeats_in_topic(end), targets.repeats_in_table(end)), (0, 0));
 
         regions.lose(East);
+        let _blocker = targets.abandon_commit(&job.id);
         regions.launch(Node::TaskManager(West));
         wait_for_text(&job, "region us-east-1 is lost, and its output is ahead of the copy");
         let refusal = run_region(&regions, &["failover", West.name()]);

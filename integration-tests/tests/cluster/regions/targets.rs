@@ -37,6 +37,19 @@ impl<'a> Targets<'a> {
         vec!["--kafka", kafka, &self.topic.name, "--postgres", postgres, &self.table]
     }
 
+    /// Locks the markers of a job like a commit whose machine was lost, but without a timeout.
+    pub fn abandon_commit(&self, job: &str) -> Client {
+        let mut client = self.connect();
+        let markers = format!("SELECT 1 FROM tidegate_commits WHERE sink LIKE '%{job}%'");
+        assert!(client.execute(&markers, &[]).expect("the sink has created the table") > 0);
+
+        // A real commit may have been faster.
+        client
+            .batch_execute(&format!("BEGIN; {markers} FOR UPDATE SKIP LOCKED"))
+            .expect("it locks");
+        client
+    }
+
     /// Waits until the table has all numbers below `end`. Returns the number of repeated rows.
     pub fn repeats_in_table(&self, end: u64) -> u64 {
         let mut client = self.connect();
