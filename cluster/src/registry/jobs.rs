@@ -100,6 +100,10 @@ impl ClusterState {
         if let Some(protection) = &mut record.placement.protection {
             protection.note_completion(&checkpoint);
         }
+        // The job's region is alive, and the user has not accepted the repeats of a later loss.
+        if let Some(target) = &mut record.placement.target {
+            target.allows_repeats = false;
+        }
         Ok(())
     }
 

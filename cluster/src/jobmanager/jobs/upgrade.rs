@@ -17,6 +17,8 @@ use tidegate_actors::cluster_client::{HandoverOptions, HandoverStatus, JobSpec, 
 
 const PATH: &str = "/tidegate/v1/jobs/{job}/handovers/{handover}";
 
+const REGIONS: &str = "execution.checkpointing.regions";
+
 pub(crate) const ROUTES: &[Entry] = routes! {
     /// Hands a job over to a stored program; a repeated request with the same id has no second effect.
     POST(Start) PATH => upgrade, idempotent(), takes::<UpgradeRequest>(), asks::<UpgradeOptions>(), creates("handover");
@@ -92,12 +94,27 @@ pub(super) async fn start_upgrade(
         // The job may have been resumed or rescaled since.
         spec = record.spec.clone();
     }
+    // A new program brings the settings of its own submission, which may come from another shell.
+    let is_rollback = record.handovers.previous.as_deref() == Some(&spec);
+    let drops_protection = record.placement.protection.is_some()
+        && names_regions(&record.spec)
+        && !names_regions(&spec);
+    if drops_protection && !is_rollback {
+        let reason =
+            format!("it keeps its checkpoints in 2 regions; set {REGIONS} to 2 again, or to 1");
+        return Err(refused(&id, &reason));
+    }
+
     let changes = spec != record.spec || options.check;
     if changes && let Some(reason) = find_obstacle(orders, &id, &record, &spec, options).await? {
         return Err(refused(&id, &reason));
     }
 
     prepare(&orders.cluster, &id, &record, handover, spec, options).await
+}
+
+fn names_regions(spec: &JobSpec) -> bool {
+    spec.settings().contains_key(REGIONS)
 }
 
 fn refused(job: &str, reason: &str) -> Failure {

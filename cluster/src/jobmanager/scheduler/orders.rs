@@ -71,7 +71,9 @@ fn master_region(
         restore_from: placement.restore_from.clone(),
         is_failover: job.can_repeat_output(),
         moved: planned.map(|change| change.text.clone()),
-        can_protect: state.knows_protection(),
+        // A leader without regions records no new protection.
+        can_protect: state.knows_protection()
+            && (fallback.is_some() || placement.protection.is_some()),
     })
 }
 

@@ -139,6 +139,16 @@ fn a_third_region_keeps_a_job_protected_after_a_failover() {
 }
 
 #[test]
+fn a_consent_to_repeats_ends_if_the_region_is_alive() {
+    let mut leader = unprotected();
+    assert_eq!(leader.switch(Switch::FailoverWithRepeats, "west"), Ok(()));
+    assert!(leader.cluster_state.jobs["a"].can_fail_over_from(1));
+
+    leader.checkpoint("a", 3);
+    assert!(!leader.cluster_state.jobs["a"].can_fail_over_from(1));
+}
+
+#[test]
 fn an_unprotected_job_fails_over_only_with_consent() {
     let mut leader = unprotected();
     assert!(leader.lose_east().waits["a"].contains("failover west --allow-repeats"));

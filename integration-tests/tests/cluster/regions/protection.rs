@@ -170,7 +170,12 @@ fn output_waits_for_a_lost_standby_until_its_timeout() {
         regions.wait_until("the metric shows it", || metric(&regions, &series) == 1.0);
         println!("{}", run_region(&regions, &["status"]));
 
-        let lost = regions.lose(West);
+        let program = example("tally").display().to_string();
+        let unprotected = ["upgrade", &usual.id, &program, "--server", "127.0.0.1:1"];
+        regions.cluster.run(unprotected).badly(1, &["in 2 regions"]);
+
+        regions.lose(West);
+        let lost = SystemTime::now();
         wait_for_text(cancelled, "its output waits for a copy");
         regions.cluster.run(["cancel", &cancelled.id]).well();
         regions.cluster.until(&cancelled.id, "CANCELED");
