@@ -128,22 +128,31 @@ fn a_process_that_hangs_and_comes_back_changes_nothing() {
     verify(&orders);
 }
 
+/// Lets a process die before a commit, and waits until its transactions have ended. Returns `true` if one was aborted.
+fn dies_in_transaction(address: &str, orders: &Orders, folder: &Path) -> bool {
+    let mut worker = Worker::start_dying(orders, folder, 2, "before_commit", 3);
+    assert!(matches!(worker.live(PATIENCE), Life::Ended(None, _)), "{}", worker.complaint());
+
+    // On a busy machine, the transaction expires before Kafka's tool has started. So it may never be seen open.
+    let mut all = Vec::new();
+    until("the broker ends all transactions", || {
+        all = topics::transactions(address, &orders.output);
+        all.iter().all(|line| topics::has_ended(line))
+    });
+    all.iter().any(|line| line.contains("CompleteAbort"))
+}
+
 /// K8. The broker aborts a transaction of the dead process long before the next process starts.
 #[test]
 fn a_recovery_that_comes_later_than_the_transaction_timeout_loses_nothing() {
     let Some(address) = broker() else { return };
-    let orders = Orders::produce(20_000);
-    let folder = tempfile::tempdir().expect("there is room for files");
-    let mut worker = Worker::start_dying(&orders, folder.path(), 2, "before_commit", 3);
-    assert!(matches!(worker.live(PATIENCE), Life::Ended(None, _)), "{}", worker.complaint());
-    let died = Instant::now();
-    // On a busy machine, the transaction expires before Kafka's tool has started. So it may never be seen open.
-    until("the broker aborts the transaction", || {
-        let all = topics::transactions(&address, &orders.output);
-        died.elapsed() >= worker::TRANSACTION_TIMEOUT
-            && all.iter().any(|line| line.contains("CompleteAbort"))
-            && all.iter().all(|line| topics::has_ended(line))
-    });
+
+    // A process may die before its client has told the broker of the transaction.
+    let (orders, folder) = (0..20)
+        .map(|_| (Orders::produce(20_000), tempfile::tempdir().expect("there is room for files")))
+        .find(|(orders, folder)| dies_in_transaction(&address, orders, folder.path()))
+        .expect("the broker aborts a transaction");
+
     let mut worker = Worker::start(&orders, folder.path(), 3, false);
     assert!(matches!(worker.live(PATIENCE), Life::Ended(Some(0), _)), "{}", worker.complaint());
     verify(&orders);

@@ -509,9 +509,14 @@ impl Instance for KafkaInstance {
             .key(self.id.as_str())
             .payload(&value)
             .partition(0);
-        self.producer
-            .send(record)
-            .map_err(|(error, _)| self.unsure("can't say how far it is", &error))
+        let sent = match self.producer.send(record) {
+            Err((error, record)) if queue_full(&error) => {
+                self.flush()?;
+                self.producer.send(record)
+            }
+            sent => sent,
+        };
+        sent.map_err(|(error, _)| self.unsure("can't say how far it is", &error))
     }
 
     fn commit(&mut self) -> Result<(), CommitError> {

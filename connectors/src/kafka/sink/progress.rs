@@ -174,9 +174,6 @@ impl Progress {
         let mut reading = self.reading.lock();
         let Reading { committed, everything, known } = &mut *reading;
         let (first, end) = self.end(everything)?;
-        if end < known.read.next {
-            return Err(self.topic_deleted(end, known.read.next).into());
-        }
 
         // The end for committed reads stays before an open transaction, so wait until it reaches the true end.
         let began = Instant::now();
@@ -214,6 +211,9 @@ impl Progress {
         (first, end): (i64, i64),
         known: &mut Known,
     ) -> Result<(), CommitError> {
+        if end < known.read.next {
+            return Err(self.topic_deleted(end, known.read.next).into());
+        }
         if end - first.max(known.read.next) > SEARCHED_OFFSETS {
             self.skip_to_summary(consumer, end - SEARCHED_OFFSETS, known)?;
         }
