@@ -12,7 +12,7 @@ import cargo
 from changes import find_changes
 from machine import Machine
 from named import find_programs
-from parts import BY_NAME, LANES, PARTS, QUICK, SLOW, SUITES, Part, Stage, select, servers_of
+from parts import BY_NAME, LANES, PACKAGE, PARTS, QUICK, SLOW, SUITES, Part, Stage, select, servers_of
 from report import Action, Report, Step, StepFailed, together
 from selection import Selection, Tests
 
@@ -134,9 +134,9 @@ def plan_command(command: str, machine: Machine, report: Report) -> dict[str, Ac
     if command == "check":
         return plan_check(machine)
     if command == "test-slow":
-        return plan(machine, SLOW)
+        return plan(machine, [part for part in SLOW if part != PACKAGE])
     if command == "test-long":
-        return plan(machine, [*SUITES, BY_NAME["doc-examples"]])
+        return plan(machine, [*SUITES, PACKAGE, BY_NAME["doc-examples"]])
 
     if text := os.environ.get("TEST"):
         return plan_named(machine, text)

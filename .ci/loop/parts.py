@@ -99,13 +99,19 @@ LONG = [
     *integration(
         "cluster",
         "handovers::a_job_with_state_in_rocksdb_is_rescaled",  # The same in memory, and an aborted one in RocksDB.
+        "handovers::connectors::a_file_is_read_once",  # The handovers with Kafka and PostgreSQL.
         "handovers::operators::in_",  # The handovers of one operator, and the savepoints of all.
+        "life::a_job_has_one_line_of_descent_when_each",  # Fifteen fixed steps, and a repeated submission.
         "life::random_steps",  # Fifteen fixed steps.
         "links::terms_do_not_grow",  # The simulation of Raft, and single cuts.
         "regions::copies::a_copy_resumes_when_its_relay",  # The death of its copier or its master.
         "regions::copies::copies_keep_up",  # The copies of one job.
         "regions::links::no_job_moves",  # The simulation of regions, and a region that is cut off.
+        "regions::links::the_leader_stays",  # The simulation of Raft, and a slow copy.
         "regions::losses::jobs_that_cannot_move",  # The state machine, in regions/tests/moving.rs.
+        "regions::losses::records_flow_elsewhere",  # The losses under a protected job, and behind a load balancer.
+        "regions::protection::an_unprotected_job_repeats",  # The state machine, in regions/tests/protecting.rs.
+        "regions::returns::no_job_notices_an_upgrade",  # The upgrade of JobManagers without regions.
     ),
     *integration("jobs", "joins::flights_meet_the_weather_of_their_hour"),  # The other joins, and random jobs.
     *integration(
@@ -124,12 +130,16 @@ LONG = [
     ),
     *integration("nexmark_parts", "bare_loops::two_threads::tests::two_threads_answer"),  # The loops of one thread.
     *integration("programs", "flights::the_whole_year"),  # January.
+    *integration("programs", "nexmark::full_events"),  # The same queries with lean events.
     *integration("programs", "tutorial::each_step"),  # A new crate, and the examples of the manual.
     *integration(
         "recovery",
+        "growth::a_job_keeps_its_key_groups",  # The property test of saved key groups, and the golden savepoints.
         "larger_than_memory::session_windows",  # Windows with triggers.
+        "workers::memory::channels_with_one_segment",  # The other kills of workers, and their memory limit.
         "workers::nexmark_gives",  # The other jobs with workers, and NEXMark in one process.
     ),
+    *integration("savepoints", "golden::tools::each_state_of_an_older_checkpoint_in_rocksdb"),  # Savepoints, and logs.
     *integration(
         "suite",
         "kafka::sink::mistakes",  # The logins and topics in tests/kafka.
@@ -240,6 +250,9 @@ BY_NAME = {part.name: part for part in PARTS}
 SUITES = [part for part in PARTS if part.tests]
 QUICK = [part for part in PARTS if part.stage == Stage.QUICK]
 SLOW = [part for part in PARTS if part.stage not in (Stage.QUICK, Stage.LONG)]
+
+# It checks all crates a second time, so it runs only in `make test-long`, and with CHANGED=1 after an edit of a manifest.
+PACKAGE = BY_NAME["package"]
 
 
 def select(suites: Sequence[Part], left_out: Iterable[Tests] = ()) -> Selection:
