@@ -12,7 +12,7 @@ pub use args::{EnvArgs, PlanFormat, ShowProgress};
 use crate::config::Config;
 use crate::{logging, stdout};
 use clap::Parser;
-use settings::{configure, discard_after, job_settings, run_settings};
+use settings::{configure, discard_after, job_settings, logs_changes, run_settings};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -493,6 +493,7 @@ impl StreamEnv {
             run.checkpointing = self.args.checkpoints.checkpointing(name)?;
             if let Some(checkpointing) = &mut run.checkpointing {
                 checkpointing.discard_after = discard_after(&self.config, false);
+                checkpointing.logs_changes = logs_changes(&self.config);
                 checkpointing.rewind_event_time = later_options::rewound_event_time();
             }
         }

@@ -8,6 +8,7 @@ use actix::prelude::*;
 use serde::{Deserialize, Serialize};
 use std::sync::{Arc, OnceLock};
 use tidegate_engine::channel::{EdgeId, Message as EdgeMessage};
+use tidegate_engine::checkpoint::log::LogLimits;
 use tidegate_engine::checkpoint::marks::Round;
 use tidegate_engine::checkpoint::{
     Barrier, Event, HandoverNotice, Notice, SavepointKind, SubtaskFile, SubtaskRef,
@@ -68,6 +69,8 @@ pub struct TriggerCheckpoint {
     pub barrier: Barrier,
     /// The location of the subtask's file.
     pub target: CheckpointLocation,
+    /// The limits for logs of changes; `None` if checkpoints save all state whole.
+    pub log_limits: Option<LogLimits>,
     /// The time of the trigger.
     pub at: Timestamp,
     /// The marks that are in force.

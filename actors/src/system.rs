@@ -9,6 +9,7 @@ pub mod hex;
 pub(crate) mod local_url;
 pub mod memory_use;
 pub mod open_files;
+pub(crate) mod overlap;
 pub mod pause;
 pub mod ports;
 pub mod private_file;

@@ -1,7 +1,7 @@
 //! Copies a checkpoint into the storage of this region, and deletes older copies.
 //!
-//! Files never change, and the metadata comes last. So a copy fetches what is missing or damaged, and an interrupted one
-//! resumes.
+//! Files never change, except that those of logs grow, and the metadata comes last. So a copy fetches what is missing or
+//! damaged, and an interrupted one resumes.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -16,7 +16,9 @@ use tidegate_engine::checkpoint::storage::{
     CLAIMS, LARGEST_METADATA, METADATA, Put, checkpoint_folder, checkpoints, has_content, join,
     read_metadata,
 };
-use tidegate_engine::checkpoint::verification::{ExpectedFile, FileVerifier, expected_files};
+use tidegate_engine::checkpoint::verification::{
+    ExpectedFile, FileVerifier, VerifiedBytes, expected_files, request_from,
+};
 use tidegate_engine::checkpoint::{BarrierKind, CheckpointError, CheckpointId, CheckpointMetadata};
 use tidegate_engine::clock::Clock;
 use tidegate_engine::sync::Mutex;
@@ -62,7 +64,8 @@ pub(crate) trait Origin {
     /// Returns the metadata file.
     fn metadata(&self) -> Result<Box<dyn Read>, CopyError>;
 
-    /// Returns these files in their order: of each its length as 8 bytes, the highest first, and then its content.
+    /// Returns these files in their order: of each its length as 8 bytes, the highest first, and then its content from
+    /// the [requested offset](request_from) on.
     fn files(&self, paths: &[&str]) -> Result<Box<dyn Read>, CopyError>;
 }
 
@@ -76,10 +79,35 @@ pub(crate) struct Progress {
     pub is_cancelled: AtomicBool,
 }
 
-/// The files of a folder whose checksum was right, with the times of their last change and of that check. Otherwise each
-/// copy of an incremental checkpoint would read all of the state again.
+/// The files of a folder whose checksum was right. Otherwise each copy of an incremental checkpoint would read all of the
+/// state again.
 #[derive(Default)]
-pub(crate) struct Verified(Mutex<BTreeMap<String, (Timestamp, Instant)>>);
+pub(crate) struct Verified(Mutex<BTreeMap<String, Check>>);
+
+/// A comparison that has found a stored file intact.
+#[derive(Clone)]
+struct Check {
+    bytes: VerifiedBytes,
+    /// The time at which the first bytes were compared.
+    at: Instant,
+    /// The time of the file's last change; `None` if it was fetched since the last listing.
+    changed: Option<Timestamp>,
+}
+
+impl Check {
+    fn begin() -> Self {
+        Check { bytes: VerifiedBytes::default(), at: Instant::now(), changed: None }
+    }
+
+    /// Returns `true` if the compared bytes are still those of a file that has last changed at this time.
+    fn holds_for(&self, file: &ExpectedFile, changed: Timestamp) -> bool {
+        // In a storage that both regions share, the job appends to its logs meanwhile.
+        file.grows || self.changed.is_none_or(|then| then == changed)
+    }
+}
+
+/// A file, and its beginning that is known to be intact in this region.
+type Partial<'f> = (&'f ExpectedFile, Check);
 
 /// One copy of a checkpoint.
 pub(crate) struct CheckpointCopy<'a> {
@@ -104,11 +132,11 @@ impl CheckpointCopy<'_> {
         }
 
         let files = expected_files(&metadata, &folder);
-        let missing = self.find_missing(&files)?;
+        let missing = self.find_missing(&files, is_shared)?;
         if !missing.is_empty() {
-            self.fetch_files(origin, &missing)?;
+            self.fetch_files(origin, missing)?;
         }
-        self.remember(&files, &missing)?;
+        self.remember(&files)?;
 
         // The metadata makes the copy whole, so it is written after all other files.
         failpoints::reach("copier::before_publish");
@@ -162,53 +190,71 @@ impl CheckpointCopy<'_> {
         Ok(stored.into_iter().map(|file| (file.path, (file.length, file.modified))).collect())
     }
 
-    /// Returns the files that this region lacks, or has with other content.
+    /// Returns the files that this region lacks, wholly or in part, or has with other content.
     fn find_missing<'f>(
         &self,
         files: &'f [ExpectedFile],
-    ) -> Result<Vec<&'f ExpectedFile>, CopyError> {
+        is_shared: bool,
+    ) -> Result<Vec<Partial<'f>>, CopyError> {
         let stored = self.list()?;
+        let appends = !is_shared && self.storage.can_append();
         let mut missing = Vec::new();
         let mut due = Vec::new();
         for file in files {
-            let found = stored.get(&file.path);
-            let Some((_, changed)) = found.filter(|(length, _)| *length == file.length) else {
-                missing.push(file);
+            let Some(&(length, changed)) = stored.get(&file.path) else {
+                missing.push((file, Check::begin()));
                 continue;
             };
 
-            let known = self.verified.0.lock().get(&file.path).copied();
-            let checked = known.filter(|(then, _)| then == changed).map(|(_, at)| at);
-            if checked.is_none_or(|at| at.elapsed() >= VERIFICATION_INTERVAL) {
-                due.push((checked, file, changed));
+            let known = self.verified.0.lock().get(&file.path).cloned().filter(|check| {
+                check.holds_for(file, changed) && check.bytes.length <= length.min(file.length)
+            });
+            let is_whole = length == file.length || file.grows && length > file.length;
+            match known {
+                Some(check) if check.bytes.length == file.length && is_whole => {
+                    if check.at.elapsed() >= VERIFICATION_INTERVAL {
+                        due.push((Some(check.at), (file, Check::begin())));
+                    }
+                }
+                Some(check) if file.grows && is_whole => due.push((None, (file, check))),
+                Some(check) if file.grows && appends => missing.push((file, check)),
+                _ if is_whole => due.push((None, (file, Check::begin()))),
+                // The length may be outdated, and a new file would cut off what later checkpoints have appended.
+                _ if file.grows && is_shared => {
+                    return Err(CopyError::Changed(self.storage.location(&file.path)));
+                }
+                _ => missing.push((file, Check::begin())),
             }
         }
 
         // Files without any check can't wait. The others take turns over many copies, if they are large.
-        due.sort_by_key(|(checked, ..)| *checked);
+        due.sort_by_key(|(checked, _)| *checked);
         let began = Instant::now();
-        for (checked, file, changed) in due {
+        for (checked, (file, check)) in due {
             if checked.is_some() && began.elapsed() > MAX_VERIFICATION_TIME {
                 break;
             }
 
-            if self.is_intact(file)? {
-                self.verified.0.lock().insert(file.path.clone(), (*changed, Instant::now()));
-            } else {
+            let changed = stored.get(&file.path).map(|(_, changed)| *changed);
+            if !self.verify(file, Check { changed, ..check })? {
                 let path = self.storage.location(&file.path);
                 tracing::warn!("the copy {path} is damaged; fetching it again");
-                missing.push(file);
+                missing.push((file, Check::begin()));
+            } else if file.grows && appends {
+                // An earlier copy may have died between its write and its sync.
+                self.storage.append(&file.path, file.length, &mut |_| Ok(()))?;
             }
         }
 
-        let bytes = missing.iter().fold(0, |sum: u64, file| sum.saturating_add(file.length));
-        self.progress.missing_bytes.store(bytes, Relaxed);
+        let lacking = missing.iter().map(|(file, check)| file.length - check.bytes.length);
+        self.progress.missing_bytes.store(lacking.fold(0, u64::saturating_add), Relaxed);
         Ok(missing)
     }
 
-    fn is_intact(&self, file: &ExpectedFile) -> Result<bool, CopyError> {
-        let mut verifier = FileVerifier::new(file);
-        for offset in (0..file.length).step_by(VERIFIED_BYTES as usize) {
+    /// Continues the check of a stored file to its end. Returns `false` if the file is damaged.
+    fn verify(&self, file: &ExpectedFile, check: Check) -> Result<bool, CopyError> {
+        let mut verifier = FileVerifier::after(file, check.bytes.clone());
+        for offset in (check.bytes.length..file.length).step_by(VERIFIED_BYTES as usize) {
             self.check_cancelled()?;
             let length = VERIFIED_BYTES.min(file.length - offset);
             match self.storage.read_range(&file.path, offset, length) {
@@ -217,27 +263,23 @@ impl CheckpointCopy<'_> {
                 Err(error) => return Err(error.into()),
             }
         }
-        Ok(verifier.is_intact())
+
+        let Some(bytes) = verifier.finish() else { return Ok(false) };
+        self.verified.0.lock().insert(file.path.clone(), Check { bytes, ..check });
+        Ok(true)
     }
 
-    /// Notes that the `fetched` files are intact, and forgets all but those of this checkpoint. Fails if another file has
-    /// changed since its check.
-    fn remember(&self, files: &[ExpectedFile], fetched: &[&ExpectedFile]) -> Result<(), CopyError> {
+    /// Forgets all files but those of this checkpoint. Fails if one of them has changed since its check.
+    fn remember(&self, files: &[ExpectedFile]) -> Result<(), CopyError> {
         let stored = self.list()?;
-        let now = Instant::now();
         let mut verified = self.verified.0.lock();
         let mut known = std::mem::take(&mut *verified);
-        let changed = |file: &ExpectedFile| stored.get(&file.path).map(|(_, changed)| *changed);
-
-        for file in fetched {
-            known.extend(changed(file).map(|changed| (file.path.clone(), (changed, now))));
-        }
 
         let mut result = Ok(());
         for file in files {
-            match known.get(&file.path) {
-                Some(check) if Some(check.0) == changed(file) => {
-                    verified.insert(file.path.clone(), *check);
+            match known.remove(&file.path).zip(stored.get(&file.path)) {
+                Some((check, &(_, changed))) if check.holds_for(file, changed) => {
+                    verified.insert(file.path.clone(), Check { changed: Some(changed), ..check });
                 }
                 _ => result = Err(CopyError::Changed(self.storage.location(&file.path))),
             }
@@ -245,34 +287,56 @@ impl CheckpointCopy<'_> {
         result
     }
 
-    fn fetch_files(&self, origin: &dyn Origin, files: &[&ExpectedFile]) -> Result<(), CopyError> {
-        let paths: Vec<&str> = files.iter().map(|file| file.path.as_str()).collect();
+    fn fetch_files(&self, origin: &dyn Origin, files: Vec<Partial<'_>>) -> Result<(), CopyError> {
+        let requests: Vec<String> = files
+            .iter()
+            .map(|(file, check)| request_from(&file.path, check.bytes.length))
+            .collect();
+        let paths: Vec<&str> = requests.iter().map(String::as_str).collect();
         let mut download = Download {
             response: origin.files(&paths)?,
             buffer: vec![0; RECEIVED_BYTES],
             due: Instant::now(),
         };
 
-        for file in files {
-            let mut failure = None;
-            // After an error, the storage keeps nothing of the file.
-            let stored = self.storage.write_stream(&file.path, &mut |put| {
-                self.receive(&mut download, file, put).map_err(|error| {
-                    // The storage accepts only its own errors. It gets a placeholder, and the caller the cause.
-                    failure = Some(error);
-                    CheckpointError::Missing { path: file.path.clone() }
-                })
-            });
-            if let Some(failure) = failure {
-                return Err(failure);
-            }
-            stored?;
+        let mut fetched = Vec::new();
+        for (file, check) in files {
+            // After an error, the file may have any content.
+            self.verified.0.lock().remove(&file.path);
+            let bytes = self.store(&mut download, file, &check.bytes)?;
+            fetched.push((file.path.clone(), Check { bytes, at: check.at, changed: None }));
             failpoints::reach("copier::after_file");
         }
+
+        self.verified.0.lock().extend(fetched);
 
         // Only a response that was read to its end leaves its connection to the next copy.
         let _ = download.response.read(&mut download.buffer);
         Ok(())
+    }
+
+    /// Stores the next file of a response, after the bytes that are `present` already.
+    fn store(
+        &self,
+        download: &mut Download,
+        file: &ExpectedFile,
+        present: &VerifiedBytes,
+    ) -> Result<VerifiedBytes, CopyError> {
+        let mut received = Ok(VerifiedBytes::default());
+        let mut make = |put: &mut Put<'_>| {
+            received = self.receive(download, file, present.clone(), put);
+            // The storage accepts only its own errors. It gets a placeholder, and the caller the cause.
+            let placeholder = |_| CheckpointError::Missing { path: file.path.clone() };
+            received.as_ref().map(drop).map_err(placeholder)
+        };
+
+        let stored = match present.length {
+            0 => self.storage.write_stream(&file.path, &mut make),
+            offset => self.storage.append(&file.path, offset, &mut make),
+        };
+        let received = received?;
+        stored?;
+        Ok(received)
     }
 
     /// Hands the next file of a response to `put`. Fails if it differs from what the metadata says.
@@ -280,8 +344,9 @@ impl CheckpointCopy<'_> {
         &self,
         download: &mut Download,
         file: &ExpectedFile,
+        present: VerifiedBytes,
         put: &mut Put<'_>,
-    ) -> Result<(), CopyError> {
+    ) -> Result<VerifiedBytes, CopyError> {
         let path = &file.path;
         let broken = |error: io::Error| {
             CopyError::Fetch(format!("the transfer of {path} broke off: {error}"))
@@ -294,8 +359,8 @@ impl CheckpointCopy<'_> {
             return Err(damaged());
         }
 
-        let mut left = file.length;
-        let mut verifier = FileVerifier::new(file);
+        let mut left = file.length - present.length;
+        let mut verifier = FileVerifier::after(file, present);
         while left > 0 {
             self.check_cancelled()?;
             let length = left.min(RECEIVED_BYTES as u64);
@@ -310,7 +375,7 @@ impl CheckpointCopy<'_> {
             download.throttle(length, self.progress.rate.load(Relaxed));
         }
 
-        if verifier.is_intact() { Ok(()) } else { Err(damaged()) }
+        verifier.finish().ok_or_else(damaged)
     }
 
     /// Publishes the metadata, unless an earlier copy or the storage's own replication has.

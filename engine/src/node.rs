@@ -287,11 +287,7 @@ where
     }
 
     fn notify(&mut self, notice: Notice) -> Result {
-        if let Notice::Aborted { id } = notice
-            && let Some(checkpoints) = &mut self.checkpoints
-            && checkpoints.pending.as_ref().is_some_and(|pending| pending.barrier.id <= id)
-        {
-            checkpoints.pending = None;
+        if self.checkpoints.as_mut().is_some_and(|checkpoints| checkpoints.notify(notice)) {
             self.guarded(|op, _| op.state(&mut StateVisitor::abort_snapshot()))?;
         }
 

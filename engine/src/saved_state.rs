@@ -127,7 +127,7 @@ impl SavedState<'_> {
     /// Returns the number of entries, and `true` if that is only the estimate of a backing store.
     pub fn count(&self) -> Result<(u64, bool)> {
         let is_estimate =
-            self.shares.iter().any(|(_, state)| matches!(state.data, StateData::Files(_)));
+            self.shares.iter().any(|(_, state)| matches!(&state.data, StateData::Files(files) if !files.index.is_only_log()));
         let [changed, _] = change_names(self.name);
         let has_changes = self
             .shares

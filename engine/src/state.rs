@@ -3,6 +3,7 @@
 mod backed;
 mod broadcast;
 pub(crate) mod cache;
+mod changes;
 mod checkpointed;
 mod chunked;
 mod combining;
@@ -34,6 +35,7 @@ mod value;
 
 pub use backed::BackedTable;
 pub use broadcast::{BroadcastState, BroadcastStates};
+pub(crate) use changes::max_changes;
 pub(crate) use chunked::{ChunkedList, Position};
 pub use combining::{AggregatingState, ReducingState};
 pub use context::{BroadcastContext, RecordContext};

@@ -12,6 +12,7 @@ mod queues;
 use queues::{InputQueues, QueuedBatch};
 
 use crate::channel::{EdgeId, Message, Outbox};
+use crate::checkpoint::log::LogLimits;
 use crate::checkpoint::lookup::{Lookup, StateAnswer, StateQuery};
 use crate::checkpoint::marks::{Mark, Round};
 use crate::checkpoint::{
@@ -394,6 +395,11 @@ impl Subtask {
     /// Returns the mark that the source has sent since the last call.
     pub fn take_mark(&mut self) -> Option<Mark> {
         self.participant.marks().outgoing.take()
+    }
+
+    /// Lets the next checkpoints save large states in logs of changes, or save all of them whole.
+    pub fn set_log_limits(&mut self, limits: Option<LogLimits>) {
+        self.participant.set_log_limits(limits);
     }
 
     /// Takes the marks that the trigger of a checkpoint carries.

@@ -148,6 +148,12 @@ const GENERAL: &[Key] = &[
         "Restarts after a failure: none, fixed:TIMES:MS, rate:FAILURES:PER_MS:MS or exponential; if empty, exponential until the same failure occurs 3 times without a new checkpoint",
     ),
     key(
+        "state.changelog.enabled",
+        "true",
+        Kind::Flag,
+        "Lets a checkpoint save only the changes of large states, in logs",
+    ),
+    key(
         "state.backend.type",
         "auto",
         Kind::OneOf(&["auto", "memory", "hashmap", "rocksdb"]),

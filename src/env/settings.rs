@@ -80,6 +80,10 @@ fn configure_checkpoints(settings: &mut CheckpointSettings, config: &Config) {
     }
 }
 
+pub(super) fn logs_changes(config: &Config) -> bool {
+    config.flag("state.changelog.enabled").unwrap_or(true)
+}
+
 /// Returns the ends of a job after which its checkpoints are deleted.
 pub(super) fn discard_after(config: &Config, is_on_cluster: bool) -> DiscardAfter {
     let retention = config.text("execution.checkpointing.externalized-checkpoint-retention");

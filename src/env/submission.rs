@@ -213,6 +213,7 @@ impl StreamEnv {
         run.checkpointing = checkpoints.checkpointing(&folder)?;
         if let Some(checkpointing) = &mut run.checkpointing {
             checkpointing.discard_after = super::discard_after(&self.config, true);
+            checkpointing.logs_changes = super::logs_changes(&self.config);
             checkpointing.rewind_event_time = later_options::rewound_event_time();
             if role.run > 1 {
                 // The previous run took newer checkpoints than the one that `--restore` names.

@@ -3,7 +3,11 @@
 //! A file is written under a temporary name, synced and renamed; then its folder is synced. In this order, a power
 //! failure never leaves half a file under its final name. A write that fails is undone. A process that dies meanwhile
 //! leaves a `.tmp` file, which no reader opens and which is deleted as an orphan.
+//!
+//! The files of subtasks need less, as nothing names them before the metadata does. Each takes one sync, and the publication
+//! syncs their folder for all of them.
 
+use crate::system::overlap::overlap;
 use fail::fail_point;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufWriter, ErrorKind, Read, Seek, SeekFrom, Write};
@@ -80,37 +84,47 @@ impl LocalStorage {
         }
     }
 
-    /// Writes the bytes that `make` produces to a temporary file, and syncs it.
-    fn write_temporary(
+    /// Writes the bytes that `make` produces to a new file, and syncs it.
+    fn write_new(
         &self,
         path: &str,
-        temporary: &Path,
+        full: &Path,
         make: &mut Make<'_>,
     ) -> Result<(), CheckpointError> {
-        let failed = |action| move |error: io::Error| self.failed(action, path, &error);
-        let create = || OpenOptions::new().write(true).create_new(true).open(temporary);
+        let create = || OpenOptions::new().write(true).create_new(true).open(full);
 
         let file = match create() {
-            // `store` saw the folder, and then `delete` removed it with its last file.
+            // The caller saw the folder, and then `delete` removed it with its last file.
             Err(error) if error.kind() == ErrorKind::NotFound => {
-                self.create_folder(path, temporary.parent().unwrap_or(&self.root))?;
+                self.create_folder(path, full.parent().unwrap_or(&self.root))?;
                 create()
             }
             created => created,
         };
-        let file = file.map_err(failed("create"))?;
+        let file = file.map_err(|error| self.failed("create", path, &error))?;
+        self.write_and_sync(path, file, make)
+    }
 
+    fn write_and_sync(
+        &self,
+        path: &str,
+        file: File,
+        make: &mut Make<'_>,
+    ) -> Result<(), CheckpointError> {
+        let failed = |action| move |error: io::Error| self.failed(action, path, &error);
         let mut file = BufWriter::with_capacity(BUFFER_SIZE, file);
         make(&mut |bytes| write_bytes(&mut file, bytes).map_err(failed("write")))?;
         let file = file.into_inner().map_err(|error| self.failed("write", path, error.error()))?;
         sync_file(&file).map_err(failed("sync"))
     }
 
-    /// Writes a temporary file, which `rename` then gives its final name. Undoes everything on failure.
+    /// Writes a temporary file, which `rename` then gives its final name. The `unsynced` folders are synced before that.
+    /// Undoes everything on failure.
     fn store(
         &self,
         path: &str,
         make: &mut Make<'_>,
+        unsynced: &[&Path],
         rename: impl FnOnce(&Path, &Path) -> io::Result<()>,
     ) -> Result<(), CheckpointError> {
         let target = self.full(path)?;
@@ -120,7 +134,15 @@ impl LocalStorage {
         let mut temporary = target.clone().into_os_string();
         temporary.push(format!(".{}{TEMPORARY}", self.fresh_name()));
         let temporary = PathBuf::from(temporary);
-        let stored = self.write_temporary(path, &temporary, make).and_then(|()| {
+        let (synced, written) = overlap(
+            unsynced,
+            |folder| sync_folder(folder),
+            || self.write_new(path, &temporary, make),
+        );
+
+        let stored = written.and_then(|()| {
+            let synced: io::Result<()> = synced.into_iter().collect();
+            synced.map_err(|error| self.failed("sync the folder of", path, &error))?;
             rename(&temporary, &target).map_err(|error| match error.kind() {
                 ErrorKind::AlreadyExists => CheckpointError::Exists { path: self.location(path) },
                 _ => self.failed("rename", path, &error),
@@ -137,6 +159,12 @@ impl LocalStorage {
             drop(fs::remove_file(&target));
             self.failed("sync the folder of", path, &error)
         })
+    }
+
+    /// Returns the folder of a checkpoint's file, and the one above if that is in the storage too.
+    fn folders_of_checkpoint<'a>(&self, file: &'a Path) -> Vec<&'a Path> {
+        let is_inside = |folder: &&Path| folder.starts_with(&self.root) && *folder != Path::new("");
+        file.ancestors().skip(1).take(2).filter(is_inside).collect()
     }
 
     /// Creates a folder and its parents. Each parent is synced, so that the new folder survives a power failure.
@@ -227,7 +255,35 @@ impl CheckpointStorage for LocalStorage {
     }
 
     fn write_stream(&self, path: &str, make: &mut Make<'_>) -> Result<(), CheckpointError> {
-        self.store(path, make, rename)
+        self.store(path, make, &[], rename)
+    }
+
+    fn write_unpublished(&self, path: &str, make: &mut Make<'_>) -> Result<(), CheckpointError> {
+        let full = self.full(path)?;
+        let folders = self.folders_of_checkpoint(&full);
+        if let [folder, _] = folders[..] {
+            // If this fails, `write_new` tries again with all parents, and reports the cause.
+            drop(fs::create_dir(folder));
+        }
+
+        self.write_new(path, &full, make).inspect_err(|_| drop(fs::remove_file(&full)))
+    }
+
+    fn can_append(&self) -> bool {
+        true
+    }
+
+    fn append(&self, path: &str, offset: u64, make: &mut Make<'_>) -> Result<(), CheckpointError> {
+        let file = open_at(&self.full(path)?, offset);
+        let file = file.map_err(|error| CheckpointError::Failed {
+            action: "append to",
+            path: self.location(path),
+            reason: error.to_string(),
+            advice: "if its file system can't append, set state.changelog.enabled to false",
+        })?;
+        self.write_and_sync(path, file, make)?;
+        fail_point!("storage::after_append");
+        Ok(())
     }
 
     #[cfg(target_os = "linux")]
@@ -239,7 +295,10 @@ impl CheckpointStorage for LocalStorage {
     }
 
     fn publish(&self, path: &str, bytes: &[u8]) -> Result<(), CheckpointError> {
-        self.store(path, &mut |put| put(bytes), rename_once)
+        let full = self.full(path)?;
+        let unsynced =
+            if full.ends_with(METADATA) { self.folders_of_checkpoint(&full) } else { Vec::new() };
+        self.store(path, &mut |put| put(bytes), &unsynced, rename_once)
     }
 
     fn resolve_publication(&self, path: &str, bytes: &[u8]) -> Result<bool, CheckpointError> {
@@ -358,6 +417,19 @@ fn injected(text: Option<String>) -> io::Error {
         Some("full") => io::Error::from(ErrorKind::StorageFull),
         text => io::Error::other(text.unwrap_or("a failpoint").to_owned()),
     }
+}
+
+/// Opens a file to write after its first `offset` bytes.
+fn open_at(path: &Path, offset: u64) -> io::Result<File> {
+    may_fail!("storage::before_append");
+    let mut file = OpenOptions::new().write(true).open(path)?;
+
+    let length = file.metadata()?.len();
+    if length < offset {
+        return Err(io::Error::other(format!("it has {length} bytes and had {offset}")));
+    }
+    file.seek(SeekFrom::Start(offset))?;
+    Ok(file)
 }
 
 fn write_bytes(file: &mut impl Write, bytes: &[u8]) -> io::Result<()> {

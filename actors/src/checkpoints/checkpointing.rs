@@ -3,6 +3,7 @@
 
 mod deletion;
 mod export;
+mod logs;
 mod plan;
 mod publication;
 mod recovery;
@@ -19,6 +20,7 @@ use crate::checkpoints::handover::HandoverBoard;
 use crate::checkpoints::ledger::{CheckpointLedger, LedgerProgress};
 use crate::monitoring::journal::JobStatus;
 use export::Holds;
+use logs::LogWatch;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -92,6 +94,9 @@ pub struct Checkpointing {
     /// `true` if only the failed pipelined region restarts: the tasks between which records flow. `false` restarts the
     /// whole job.
     pub restarts_regions: bool,
+    /// `true` if a checkpoint saves only the changes of large states. That is the default.
+    pub logs_changes: bool,
+    log_watch: Arc<Mutex<LogWatch>>,
     /// The grace periods of subsumed checkpoints and orphans. The number of retained checkpoints comes from
     /// [`CheckpointSettings::retained`](checkpoint::CheckpointSettings::retained) instead.
     pub retention: Retention,
@@ -139,6 +144,8 @@ impl Checkpointing {
             rewound_to: Arc::default(),
             restart: RestartStrategy::default(),
             restarts_regions: true,
+            logs_changes: true,
+            log_watch: Arc::default(),
             only_restores: false,
             resumes: false,
             last_number: CheckpointId::default(),

@@ -227,6 +227,9 @@ impl CheckpointCoordinator {
                     target,
                     at: self.clock.now(),
                     marks: self.core.marks().to_vec(),
+                    log_limits: self
+                        .checkpointing
+                        .log_limits(barrier, self.core.settings().interval),
                 });
                 failpoint!("coordinator::before_trigger");
                 self.directory.order_all(&order);

@@ -95,7 +95,7 @@ async fn files(
         Err(reason) => return unreadable(id, &reason),
     };
 
-    let sender = FileSender { export, checkpoint, files, offset: 0 };
+    let sender = FileSender { export, checkpoint, files, sent: 0 };
     HttpResponse::Ok().streaming(stream::try_unfold(sender, FileSender::next_chunk))
 }
 
@@ -103,20 +103,21 @@ async fn files(
 struct FileSender {
     export: CheckpointExport,
     checkpoint: CheckpointId,
-    files: VecDeque<ExpectedFile>,
+    /// Each with the offset from which it is wanted.
+    files: VecDeque<(ExpectedFile, u64)>,
     /// The bytes of the first file that were sent.
-    offset: u64,
+    sent: u64,
 }
 
 impl FileSender {
     async fn next_chunk(mut self) -> io::Result<Option<(Bytes, Self)>> {
-        let Some(ExpectedFile { path, length, .. }) = self.files.front().cloned() else {
+        let Some((ExpectedFile { path, length, .. }, start)) = self.files.front().cloned() else {
             return Ok(None);
         };
 
         let export = self.export.clone();
         let id = self.checkpoint;
-        let offset = self.offset;
+        let offset = start + self.sent;
         let wanted = CHUNK_BYTES.min(length - offset);
         let mut chunk = read(move || match wanted {
             0 => Ok(Vec::new()),
@@ -133,14 +134,14 @@ impl FileSender {
         // The receiver only sees that the response ends early.
         .inspect_err(|reason| tracing::warn!("could not send checkpoint {id}: {reason}"))
         .map_err(io::Error::other)?;
-        if offset == 0 {
+        if self.sent == 0 {
             chunk.splice(..0, length.to_be_bytes());
         }
 
-        self.offset += wanted;
-        if self.offset == length {
+        self.sent += wanted;
+        if offset + wanted == length {
             self.files.pop_front();
-            self.offset = 0;
+            self.sent = 0;
         }
         Ok(Some((chunk.into(), self)))
     }

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use tidegate_engine::build::Begun;
 use tidegate_engine::channel::WireBarrier;
 use tidegate_engine::checkpoint::codec::{decode, encode_into};
+use tidegate_engine::checkpoint::log::LogLimits;
 use tidegate_engine::checkpoint::lookup::{StateAnswer, StateQuery};
 use tidegate_engine::checkpoint::marks::Round;
 use tidegate_engine::checkpoint::{HandoverNotice, KeyPlacement, Notice, Rehearsal, SavedGroups};
@@ -137,6 +138,7 @@ pub(crate) enum WireOrder {
         folder: String,
         at: Timestamp,
         marks: Vec<Round>,
+        log_limits: Option<LogLimits>,
     },
     Notify(Notice),
     Handover(HandoverNotice),
@@ -156,6 +158,7 @@ impl From<Order> for WireOrder {
                 folder: trigger.target.folder,
                 at: trigger.at,
                 marks: trigger.marks,
+                log_limits: trigger.log_limits,
             },
             Order::Notify(notice) => WireOrder::Notify(notice),
             Order::Handover(notice) => WireOrder::Handover(notice),
@@ -187,12 +190,13 @@ impl Storages {
     pub fn decode_order(&mut self, order: WireOrder) -> Result<Order> {
         Ok(match order {
             WireOrder::Start => Order::Start,
-            WireOrder::Trigger { barrier, storage, folder, at, marks } => {
+            WireOrder::Trigger { barrier, storage, folder, at, marks, log_limits } => {
                 Order::Trigger(TriggerCheckpoint {
                     barrier: barrier.into(),
                     target: CheckpointLocation { storage: self.open(&storage)?, folder },
                     at,
                     marks,
+                    log_limits,
                 })
             }
             WireOrder::Notify(notice) => Order::Notify(notice),

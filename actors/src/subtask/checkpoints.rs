@@ -93,9 +93,11 @@ impl SubtaskActor {
         let barrier = trigger.barrier;
         if let Some(checkpoints) = &mut self.checkpoints {
             let marks = trigger.marks.clone();
+            let log_limits = trigger.log_limits;
             checkpoints.trigger(trigger);
             failpoint!("subtask::before_barrier");
             self.call_between_steps(ctx, |subtask| {
+                subtask.set_log_limits(log_limits);
                 subtask.hear_marks(barrier, &marks);
                 subtask.trigger(barrier)
             });

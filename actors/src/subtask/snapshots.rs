@@ -5,12 +5,15 @@ use super::snapshot_progress::SnapshotProgress;
 use crate::checkpoint_storage::CheckpointLocation;
 use crate::protocol::{CheckpointEvent, TriggerCheckpoint};
 use crate::system::failpoints::failpoint;
+use crate::system::overlap::overlap;
 use actix::prelude::*;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidegate_engine::checkpoint::incremental::{delete_files, upload_files};
-use tidegate_engine::checkpoint::progress::{Evidence, Listening};
+use tidegate_engine::checkpoint::log::name_log_files;
+use tidegate_engine::checkpoint::progress::{self, Evidence, Listening};
+use tidegate_engine::checkpoint::retention::delete_aborted;
 use tidegate_engine::checkpoint::{
     self as checkpoint, BarrierKind, CheckpointId, CheckpointStorage, Event, Notice, Phase,
     PrefixStorage, SubtaskFile, SubtaskRef, TaskStateSnapshot, write_snapshot_to,
@@ -245,13 +248,45 @@ fn write(
     failpoint!("snapshots::after_shared");
 
     snapshot.timing.save = barrier_at.elapsed().as_millis() as i64;
-    match write_snapshot_to(storage, &target.folder, snapshot) {
-        Ok(file) => Ok((file, fresh.iter().map(|file| file.length).sum())),
+    match write_with_logs(target, snapshot) {
+        Ok((file, logged)) => {
+            Ok((file, logged + fresh.iter().map(|file| file.length).sum::<u64>()))
+        }
         Err(error) => {
             // Those of a checkpoint stay for the next one.
             if snapshot.barrier.kind != BarrierKind::Checkpoint {
                 delete_files(files, &fresh);
             }
+            Err(error)
+        }
+    }
+}
+
+/// Writes a snapshot's file, and meanwhile the new pieces of its logs: the checkpoint waits for one sync instead of several
+/// in a row. Returns the file, and the bytes of the pieces.
+fn write_with_logs(
+    CheckpointLocation { storage, folder }: &CheckpointLocation,
+    snapshot: &mut TaskStateSnapshot,
+) -> Result<(SubtaskFile, u64), checkpoint::CheckpointError> {
+    let storage = &**storage;
+    let logs = name_log_files(storage, snapshot);
+    let listener = progress::listener();
+
+    let (logged, file) = overlap(
+        &logs,
+        |log| {
+            let _listening = Listening::start(listener.clone());
+            log.store(storage)
+        },
+        || write_snapshot_to(storage, folder, snapshot),
+    );
+
+    let file = file?;
+    match logged.into_iter().sum() {
+        Ok(bytes) => Ok((file, bytes)),
+        Err(error) => {
+            // If this fails too, the file is deleted as an orphan later.
+            drop(delete_aborted(storage, folder, [&file]));
             Err(error)
         }
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 use tempfile::TempDir;
 use tidegate_actors::checkpoint_storage::LocalStorage;
+use tidegate_engine::checkpoint::verification::parse_request;
 use tidegate_engine::checkpoint::{
     Barrier, BaseCheckpoint, CheckpointSelector, Checksum, FileRef, TaskStateSnapshot, Timing,
     load, publish, write_image,
@@ -120,9 +121,10 @@ impl Origin for Folders {
         let mut response = Vec::new();
         for path in paths {
             self.requested.borrow_mut().push((*path).to_owned());
+            let (path, offset) = parse_request(path);
             let content = self.origin.read(path, u64::MAX)?;
             response.extend((content.len() as u64).to_be_bytes());
-            response.extend(content);
+            response.extend(&content[offset as usize..]);
         }
         self.fault.get()(&mut response);
         Ok(Box::new(io::Cursor::new(response)))
@@ -229,4 +231,34 @@ fn in_a_storage_that_regions_share_files_are_only_checked() {
     assert_eq!(folders.copies().len(), 4, "they are the job's");
     delete_folder(&folders.standby, false).expect("it is writable");
     assert_eq!(folders.copies(), []);
+}
+
+#[test]
+fn a_log_is_fetched_from_where_its_copy_ends_and_whole_after_a_fault() {
+    const LOG: &str = "shared/1-a.changes";
+    let folders = Folders::new();
+    let content: Vec<u8> = (0..500u32).map(|number| (number % 251) as u8).collect();
+    let copy = |id: u64| {
+        let log = &content[..100 * id as usize];
+        folders.origin.write(LOG, &[log]).expect("it is replaced");
+        let mut metadata = folders.write_checkpoint(id);
+        let file = FileRef { path: LOG.to_owned(), length: 100 * id, checksum: Checksum::of(log) };
+        metadata.shared.push(file);
+        publish(&*folders.origin, &metadata).expect("it is new");
+
+        folders.copy(id, &[]).ok()?;
+        assert_eq!(folders.standby.read(LOG, u64::MAX).expect("it exists"), log);
+        folders.requested.take().pop()
+    };
+
+    assert_eq!(copy(1), Some(LOG.to_owned()));
+    assert_eq!(copy(2), Some(format!("{LOG}:100")));
+
+    folders.fault.set(|response| *response.last_mut().expect("it has bytes") ^= 1);
+    assert_eq!(copy(3), None);
+    assert_eq!(folders.standby.read_range(LOG, 0, 200).expect("it exists"), content[..200]);
+
+    folders.fault.set(|_| ());
+    assert_eq!(copy(4), Some(LOG.to_owned()));
+    assert_eq!(copy(5), Some(format!("{LOG}:400")));
 }

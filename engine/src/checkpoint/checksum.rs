@@ -26,6 +26,7 @@ impl Checksum {
 }
 
 /// A checksum of bytes that arrive in chunks.
+#[derive(Clone)]
 pub struct Running(Xxh3);
 
 impl Running {

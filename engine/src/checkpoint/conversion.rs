@@ -131,7 +131,7 @@ impl Conversion {
         Ok(converted)
     }
 
-    /// Returns the conversion of the keys that a handover has removed.
+    /// Returns the conversion of the keys that were saved as removed.
     pub fn of_removed_keys(&self) -> Conversion {
         Conversion { saved: self.saved.of_removed_keys(), value: Step::Migrate, ..*self }
     }

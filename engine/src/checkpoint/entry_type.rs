@@ -124,7 +124,8 @@ impl EntryType {
 
     /// Returns the type of the entries that name the removed keys of this state.
     pub(crate) fn of_removed_keys(&self) -> EntryType {
-        EntryType { layout: Layout::Table, key: self.key.clone(), value: Shape::Unit }
+        let layout = if self.layout == Layout::Timers { Layout::Timers } else { Layout::Table };
+        EntryType { layout, key: self.key.clone(), value: Shape::Unit }
     }
 
     /// Returns the types that a saved state may have. There are several only in checkpoints without [`TYPES`], where a

@@ -5,7 +5,7 @@ use crate::error::Error;
 
 /// An error while a checkpoint is stored, found or read.
 #[non_exhaustive]
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum CheckpointError {
     /// A storage operation failed. A retry may succeed.
     #[error("checkpoint storage: could not {action} {path}: {reason}; {advice}")]

@@ -17,7 +17,7 @@
 use super::checksum::Checksum;
 use super::codec;
 use super::error::CheckpointError;
-use super::incremental::{IncrementalSnapshot, Local};
+use super::incremental::IncrementalSnapshot;
 use super::index::{DataIndex, Section, StateIndex, SubtaskIndex};
 use super::snapshot::{KeyGroupSnapshot, StateData, TaskStateSnapshot};
 use super::storage::CheckpointStorage;
@@ -102,7 +102,7 @@ pub(super) fn read_other(
         DataIndex::Files { index, .. } => Ok(StateData::Files(IncrementalSnapshot {
             index: index.clone(),
             manifest: bytes.to_vec(),
-            local: Local::default(),
+            ..IncrementalSnapshot::default()
         })),
     }
 }
@@ -265,7 +265,7 @@ fn read_state(
         DataIndex::Files { index, section } => Ok(StateData::Files(IncrementalSnapshot {
             index: index.clone(),
             manifest: slice(section).to_vec(),
-            local: Local::default(),
+            ..IncrementalSnapshot::default()
         })),
     }
 }

@@ -9,6 +9,7 @@ pub use super::uploads::{LocalFiles, SharedFile, UploadedFiles, delete_files};
 use super::barrier::{BarrierKind, CheckpointId};
 use super::checksum::Checksum;
 use super::error::CheckpointError;
+use super::log::{self, LogSnapshot};
 use super::metadata::FileRef;
 use super::progress;
 use super::snapshot::{StateData, TaskStateSnapshot};
@@ -39,6 +40,20 @@ impl FilesIndex {
         self.files.iter().map(|file| file.file.length).sum()
     }
 
+    /// Returns `true` if the state was in memory, and has no other files than those of its log.
+    pub fn is_only_log(&self) -> bool {
+        self.format == log::FORMAT
+    }
+
+    pub(super) fn has_log(&self) -> bool {
+        self.log_files().next().is_some()
+    }
+
+    /// Iterates over the files of the state's log, oldest first.
+    pub(super) fn log_files(&self) -> impl Iterator<Item = &FileRef> {
+        self.files.iter().map(|shared| &shared.file).filter(|file| file.is_log())
+    }
+
     /// Returns `true` if the files may hold entries of these key groups.
     pub(super) fn has_any(&self, groups: &Range<u32>) -> bool {
         self.groups.is_some_and(|(first, last)| {
@@ -57,6 +72,9 @@ pub struct IncrementalSnapshot {
     /// The local files that must be uploaded.
     #[serde(skip)]
     pub local: Local,
+    /// The state's log, until the index names its files.
+    #[serde(skip)]
+    pub log: LogSnapshot,
 }
 
 /// A handle of local files; `None` once they are uploaded.
@@ -203,9 +221,10 @@ pub fn stream_shared(
 ) -> Result<(), CheckpointError> {
     let mut hash = Checksum::begin();
     let mut length = 0;
-    // A file that has grown is read only until it is longer than it was.
-    while length <= file.length {
-        let chunk = storage.read_range(path, length, CHUNK_SIZE)?;
+    // Only a log may grow. Any other file is read until it is longer than it was.
+    let end = if file.is_log() { file.length } else { u64::MAX };
+    while length <= file.length && length < end {
+        let chunk = storage.read_range(path, length, CHUNK_SIZE.min(end - length))?;
         hash.update(&chunk);
         length += chunk.len() as u64;
         put(&chunk)?;

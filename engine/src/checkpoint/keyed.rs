@@ -5,6 +5,7 @@ use super::codec::{Key, decode_from, encode_into};
 use super::conversion::EntryCodec;
 use super::handover::VisitTable;
 use super::incremental::{IncrementalSnapshot, RestoredFiles};
+use super::log::{ExportSchedule, LoggedState};
 use super::lookup::FoundEntries;
 use super::progress;
 use super::restore::SavedGroup;
@@ -76,6 +77,17 @@ pub trait CheckpointedState {
 
     /// Adds the restored entries that this subtask [owns](Entries::owns).
     fn load(&mut self, entries: &mut Entries<'_>) -> Result;
+
+    /// Returns the state if it is in memory, and can save its changes in a log. Then [`CheckpointedState::load`] must replace
+    /// entries that it has loaded before.
+    fn logged(&mut self) -> Option<&mut dyn LoggedState> {
+        None
+    }
+
+    /// Removes loaded entries that a later checkpoint has saved as removed.
+    fn unload(&mut self, _removed: &mut Entries<'_>) -> Result {
+        Err(Error::user("its operator can't apply saved changes; start from a savepoint"))
+    }
 
     /// Calls `visit` with the state's table, if it has one that a handover can load in advance. Other state is saved and
     /// loaded whole during the pause.
@@ -151,6 +163,8 @@ pub struct KeyedSection {
     /// The number of entries and their bytes, by key group, up to the last group with an entry.
     groups: Vec<(u64, ChunkedBuffer)>,
     shares_files: bool,
+    /// `None` if a backing store must export its files for this checkpoint, and keep no log.
+    pub(crate) export_schedule: Option<ExportSchedule>,
     files: Option<IncrementalSnapshot>,
     streams: bool,
     streamed: Option<Streamed>,
@@ -278,9 +292,7 @@ impl KeyedSection {
 
     /// Returns an empty section with the same settings.
     pub fn fresh(&self) -> Self {
-        KeyedSection::new(self.max_parallelism)
-            .sharing_files(self.shares_files)
-            .streaming(self.streams)
+        KeyedSection { groups: Vec::new(), files: None, streamed: None, waits: false, ..*self }
     }
 
     /// Returns the number of entries.
@@ -468,6 +480,14 @@ impl<P: CheckpointedState> CheckpointedState for Named<'_, P> {
 
     fn load(&mut self, entries: &mut Entries<'_>) -> Result {
         self.0.load(entries)
+    }
+
+    fn logged(&mut self) -> Option<&mut dyn LoggedState> {
+        self.0.logged()
+    }
+
+    fn unload(&mut self, removed: &mut Entries<'_>) -> Result {
+        self.0.unload(removed)
     }
 
     fn visit_table(&mut self, visit: &mut VisitTable<'_>) -> Result {

@@ -3,6 +3,7 @@
 use super::barrier::{BarrierKind, CheckpointId};
 use super::error::CheckpointError;
 use super::file;
+use super::incremental::verify_shared;
 use super::index::{DataIndex, StateIndex, SubtaskIndex};
 use super::metadata::{CheckpointMetadata, SubtaskFile};
 use super::restore::{RestoredJob, SavedGroups};
@@ -21,6 +22,8 @@ use std::sync::Arc;
 const SMALL_FILE_BYTES: u64 = 64 << 10;
 /// The most bytes of all small files together.
 const MAX_SMALL_FILES_BYTES: u64 = 8 << 20;
+/// The files of logs that are verified at a time. Each has a chunk in memory.
+const VERIFIED_LOGS_AT_ONCE: usize = 4;
 
 /// Selects a checkpoint of a storage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +63,7 @@ impl fmt::Debug for Loaded {
     }
 }
 
-/// Reads a checkpoint and verifies every byte of it.
+/// Reads a checkpoint and verifies every byte of its subtasks' files.
 pub fn load(
     storage: &dyn CheckpointStorage,
     which: CheckpointSelector<'_>,
@@ -68,12 +71,17 @@ pub fn load(
     load_with(storage, which, Reading::Whole, 0)
 }
 
-/// Verifies every byte of the subtasks' files like [`load`], but leaves keyed state in the storage unless it is small.
+/// Verifies every byte of the subtasks' files and of their logs, but leaves keyed state in the storage unless it is small.
 pub fn load_verified(
     storage: &dyn CheckpointStorage,
     which: CheckpointSelector<'_>,
 ) -> Result<Loaded, CheckpointError> {
-    load_with(storage, which, Reading::VerifiedFiles, MAX_SMALL_FILES_BYTES)
+    let loaded = load_with(storage, which, Reading::VerifiedFiles, MAX_SMALL_FILES_BYTES)?;
+    let logs: Vec<_> = loaded.metadata.shared.iter().filter(|file| file.is_log()).collect();
+    transfer_all(storage, &logs, VERIFIED_LOGS_AT_ONCE, |log| {
+        verify_shared(storage, &log.path, log)
+    })?;
+    Ok(loaded)
 }
 
 /// Reads a checkpoint without its keyed state, unless that is small, and verifies the other parts of its files. Subtasks read
@@ -141,7 +149,9 @@ impl Reading<'_> {
         let (Reading::Share(groups), DataIndex::Files { index, .. }) = (self, &state.data) else {
             return false;
         };
+        // The manifest of a log has a few bytes, and tells how much memory its state needs.
         state.kind == StateKind::Keyed
+            && !index.is_only_log()
             && groups.get(uid).is_some_and(|groups| !index.has_any(groups))
     }
 }

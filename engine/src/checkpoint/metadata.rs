@@ -21,11 +21,14 @@ use super::storage::join;
 use crate::hash::KEY_HASH_VERSION;
 use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The newest format. A checkpoint is written in the oldest one that can describe it: 1 without shared files, 2
-/// without a base, and 3 if the base has none.
-pub const FORMAT: u32 = 4;
+/// without a base, 3 if the base has none, and 4 without a log of changes.
+pub const FORMAT: u32 = 5;
+
+const WITHOUT_LOG: u32 = 4;
 
 const WITH_ONE_BASE: u32 = 3;
 
@@ -45,6 +48,13 @@ pub struct FileRef {
     pub length: u64,
     /// The checksum of the bytes.
     pub checksum: Checksum,
+}
+
+impl FileRef {
+    /// Returns `true` for a file of a [log](super::log). It may have grown since: length and checksum describe its beginning.
+    pub fn is_log(&self) -> bool {
+        self.path.ends_with(super::log::SUFFIX)
+    }
 }
 
 /// The file that a subtask wrote, and its index.
@@ -138,16 +148,16 @@ impl CheckpointMetadata {
 
     /// Collects the shared files from the indexes of all subtasks, and chooses the format.
     pub fn name_shared(&mut self) {
-        // After a rescaling, several subtasks may name the same file. It must count once.
-        let files: BTreeMap<_, _> = self
-            .all_subtasks()
-            .flat_map(|subtask| subtask.index.shared())
-            .map(|shared| (&shared.file.path, &shared.file))
-            .collect();
-        self.shared = files.into_values().cloned().collect();
+        // After a rescaling, several subtasks may name the same file, and a base may name the beginning of a log.
+        let shared = self.all_subtasks().flat_map(|subtask| subtask.index.shared());
+        let mut files: Vec<&FileRef> = shared.map(|shared| &shared.file).collect();
+        files.sort_by_key(|file| (&file.path, Reverse(file.length)));
+        files.dedup_by_key(|file| &file.path);
+        self.shared = files.into_iter().cloned().collect();
 
         let format = match (&self.base, self.shared.is_empty()) {
-            (Some(base), _) if base.has_base() => FORMAT,
+            _ if self.shared.iter().any(FileRef::is_log) => FORMAT,
+            (Some(base), _) if base.has_base() => WITHOUT_LOG,
             (Some(_), _) => WITH_ONE_BASE,
             (None, false) => WITHOUT_BASE,
             (None, true) => WITHOUT_SHARED,

@@ -8,12 +8,13 @@ use super::conversion::{Conversion, HashKey};
 use super::handover::{Rehearsal, earlier};
 use super::incremental::RestoredFiles;
 use super::keyed::{CheckpointedState, Entries, KeyedSection};
+use super::log::GroupChanges;
 use super::progress;
 use super::restore::{KeyPlacement, PresentState, RestoredGroup, RestoredOperator};
 use super::schema::is_compatible;
 use super::snapshot::{StateData, StateKind};
 use super::stream::ENTRIES;
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorKind, Result};
 use std::cell::Cell;
 use std::iter::successors;
 
@@ -57,10 +58,11 @@ pub(super) fn load(
         }
 
         state.visit_table(&mut |table| {
-            table.reserve(expected_entries(from, &groups));
+            table.reserve(expected_entries(from, name, &groups));
             Ok(())
         })?;
         each_group(from, name, &groups, conversion, &mut |entries| load_group(state, entries))?;
+        replay_logs(from, name, state, conversion)?;
 
         layers = successors(Some(name.to_owned()), |layer| Some(earlier(layer)))
             .take_while(|layer| from.has_changes(layer))
@@ -70,19 +72,44 @@ pub(super) fn load(
     // The oldest changes go first, so that newer ones overwrite them.
     for layer in layers.iter().rev() {
         let [changed, removed] = from.changes(layer, types)?;
-        if !is_table && !removed.is_empty() {
-            let reason = "its operator can't apply the changes of a handover; start from an earlier or later checkpoint";
-            return Err(from.in_state(name, Error::user(reason)));
-        }
-
         let of_keys = conversion.map(Conversion::of_removed_keys);
-        each_group(from, name, &removed, of_keys.as_ref(), &mut |keys| {
-            state.visit_table(&mut |table| table.remove_keys(keys))
-        })?;
+        each_group(from, name, &removed, of_keys.as_ref(), &mut |keys| state.unload(keys))?;
         each_group(from, name, &changed, conversion, &mut |entries| load_group(state, entries))?;
     }
 
     finish_table(from, name, state)
+}
+
+/// Loads the state of the old subtasks that have saved it in logs.
+fn replay_logs(
+    from: &RestoredOperator<'_>,
+    name: &str,
+    state: &mut (impl CheckpointedState + ?Sized),
+    conversion: Option<&Conversion>,
+) -> Result {
+    let of_keys = conversion.map(Conversion::of_removed_keys);
+    let mut apply = |GroupChanges { group, removed, entries }: GroupChanges<'_>| {
+        if !removed.is_empty() {
+            visit_entries(from, group, removed, of_keys.as_ref(), &mut |keys| state.unload(keys))?;
+        }
+        visit_entries(from, group, entries, conversion, &mut |entries| load_group(state, entries))
+    };
+
+    from.logs(name).into_iter().try_for_each(|log| {
+        from.read_log(log, &mut |changes| {
+            apply(changes).map_err(|error| from.in_state(name, suggest_savepoint(error)))
+        })
+    })
+}
+
+/// Adds advice to the error of a migration or a conversion, which may have met an entry that the state no longer has.
+fn suggest_savepoint(error: Error) -> Error {
+    if error.kind() != ErrorKind::User {
+        return error;
+    }
+    Error::user(format_args!(
+        "{error}; if that entry was replaced or removed since, start from a savepoint"
+    ))
 }
 
 /// Returns the conversion that the saved entries need, and `true` if the state migrates their values itself.
@@ -137,9 +164,15 @@ fn load_group(state: &mut (impl CheckpointedState + ?Sized), entries: &mut Entri
     state.enforce_memory_limit()
 }
 
-/// Estimates the entries of these key groups that the subtask owns.
-fn expected_entries(from: &RestoredOperator<'_>, groups: &[RestoredGroup<'_>]) -> usize {
-    let entries = groups.iter().map(RestoredGroup::entries).fold(0, u64::saturating_add);
+/// Estimates the entries that the subtask owns, in these key groups of a state and in its logs.
+fn expected_entries(
+    from: &RestoredOperator<'_>,
+    name: &str,
+    groups: &[RestoredGroup<'_>],
+) -> usize {
+    let logged = from.logs(name).into_iter().map(|log| from.entries_in_log(log));
+    let entries =
+        groups.iter().map(RestoredGroup::entries).chain(logged).fold(0, u64::saturating_add);
     let readers = match from.placement() {
         KeyPlacement::Known | KeyPlacement::Presumed => 1,
         KeyPlacement::Unknown => from.share().parallelism.max(1),

@@ -3,6 +3,7 @@
 mod handover;
 
 use super::barrier::{Barrier, CheckpointId, CheckpointMode};
+use super::log::LogLimits;
 use super::marks::KnownMarks;
 use super::progress::{Listener, Listening};
 use super::restore::RestoredJob;
@@ -54,6 +55,7 @@ struct Shared {
     spills_when_short: bool,
     progress: Option<Listener>,
     program: Option<u64>,
+    log_limits: Cell<Option<LogLimits>>,
     leaves: Cell<u32>,
     pending: RefCell<VecDeque<PendingCheckpoint>>,
     /// The newest checkpoint that is aborted. Later barriers of it, or of older ones, are ignored.
@@ -160,6 +162,14 @@ impl Participant {
     /// Returns the number of state entries that a stage saves in one turn.
     pub fn saved_in_a_turn(&self) -> usize {
         self.0.saved_in_a_turn.unwrap_or(SAVED_IN_A_TURN)
+    }
+
+    pub(crate) fn set_log_limits(&self, limits: Option<LogLimits>) {
+        self.0.log_limits.set(limits);
+    }
+
+    pub(crate) fn log_limits(&self) -> Option<LogLimits> {
+        self.0.log_limits.get()
     }
 
     /// Returns the factory of backing stores, if state may become larger than memory.

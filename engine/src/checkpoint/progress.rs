@@ -51,7 +51,7 @@ impl Drop for Listening {
 }
 
 /// Returns the listener of this thread, for work that other threads do for it, or that is left for later.
-pub(crate) fn listener() -> Option<Listener> {
+pub fn listener() -> Option<Listener> {
     LISTENER.with_borrow(Clone::clone)
 }
 

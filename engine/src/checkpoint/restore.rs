@@ -17,7 +17,7 @@ pub(super) use types::PresentState;
 use super::barrier::CheckpointId;
 use super::handover::is_change;
 use super::identity::{Identity, TIME_TO_LIVE};
-use super::incremental::{FilesOrigin, RestoredFiles};
+use super::incremental::{FilesOrigin, IncrementalSnapshot, RestoredFiles};
 use super::parameters::SavedParameters;
 use super::participant::Participant;
 use super::schema::{abbreviated, compare};
@@ -128,7 +128,7 @@ impl RestoredJob {
             .flat_map(|image| &image.states)
             // Sinks name files too, but read them without a backing store.
             .filter(|state| state.kind == StateKind::Keyed)
-            .any(|state| matches!(state.data, StateData::Files(_)))
+            .any(|state| matches!(&state.data, StateData::Files(files) if !files.index.is_only_log()))
     }
 
     /// Returns all elements of an operator's state without keys, from all subtasks.
@@ -256,7 +256,7 @@ impl<'a> RestoredOperator<'a> {
                     let mine = stored.groups().filter(|saved| wanted.contains(&saved.index.group));
                     groups.extend(mine.map(RestoredGroup::Stored));
                 }
-                // `files` returns them.
+                // `files` and `logs` return them.
                 StateData::Files(_) => {}
                 StateData::Elements(_) | StateData::Streamed(_) => {
                     return Err(self.kind_error(state, StateKind::Keyed));
@@ -265,23 +265,30 @@ impl<'a> RestoredOperator<'a> {
         }
 
         self.warn_of_unknown_fields(name, types);
-        self.has_loaded_entries |= !groups.is_empty();
+        self.has_loaded_entries |= !groups.is_empty() || !self.logs(name).is_empty();
         Ok(groups)
     }
 
-    /// Returns the files of a keyed state that may hold entries of this subtask.
-    pub(super) fn files(&self, name: &str) -> Option<RestoredFiles<'a>> {
+    /// Returns the snapshots in shared files that may hold entries of this subtask.
+    fn incremental_images(&self, name: &str) -> impl Iterator<Item = &'a IncrementalSnapshot> {
         let groups = self.groups_to_read();
-        let images: Vec<_> = self
-            .states(name)
-            .into_iter()
-            .filter_map(|state| match &state.data {
-                StateData::Files(files) => Some(files),
-                _ => None,
-            })
-            .filter(|image| image.index.has_any(&groups))
-            .collect();
+        self.states(name).into_iter().filter_map(move |state| match &state.data {
+            StateData::Files(image) if image.index.has_any(&groups) => Some(image),
+            _ => None,
+        })
+    }
 
+    /// Returns those of them that are logs of state in memory.
+    pub(super) fn logs(&self, name: &str) -> Vec<&'a IncrementalSnapshot> {
+        self.incremental_images(name).filter(|image| image.index.is_only_log()).collect()
+    }
+
+    /// Returns those of them that a backing store has exported.
+    pub(super) fn files(&self, name: &str) -> Option<RestoredFiles<'a>> {
+        let images: Vec<_> =
+            self.incremental_images(name).filter(|image| !image.index.is_only_log()).collect();
+
+        let groups = self.groups_to_read();
         let key_groups = self.saved_key_groups();
         (!images.is_empty()).then_some(RestoredFiles {
             images,

@@ -96,7 +96,10 @@ pub fn lost_files(
         .map(|file| file.file.path.clone())
         .chain(metadata.base.iter().flat_map(BaseCheckpoint::paths))
         .collect();
-    if named.is_empty() {
+
+    // At short intervals, the storage has hundreds of checkpoints in their grace period. Usually the newest one has all files.
+    let has_all = |newest: Recorded| named.iter().all(|path| newest.files.contains(path));
+    if named.is_empty() || registry.newest().is_some_and(has_all) {
         return Ok(Vec::new());
     }
 

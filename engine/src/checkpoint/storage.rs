@@ -6,6 +6,7 @@
 //! <root>/<job>/chk-7/_aborted            the checkpoint never counts, even if its metadata arrive late
 //! <root>/<job>/savepoint-8-<random>/...  a savepoint, the same inside, and its shared/<random>
 //! <root>/<job>/shared/7-<random>         a file that checkpoint 7 has uploaded, and that later ones may name
+//! <root>/<job>/shared/7-<random>.changes the same for a log of changes, to which later ones may append
 //! <root>/<job>/stopped-8                 the location of the savepoint that ended the job
 //! <root>/<job>/job-id                    the job's id, which moves with its checkpoints
 //! <root>/<job>/claims/3                  the fencing token of the third process that runs the job
@@ -80,6 +81,31 @@ pub trait CheckpointStorage: Send + Sync {
     /// Writes a file from chunks in memory, like [`CheckpointStorage::write_stream`].
     fn write(&self, path: &str, chunks: &[&[u8]]) -> Result<(), CheckpointError> {
         self.write_stream(path, &mut |put| chunks.iter().try_for_each(|chunk| put(chunk)))
+    }
+
+    /// Writes a file like [`CheckpointStorage::write_stream`], but readers may see it in part. It need only survive a power
+    /// loss once metadata is [published](CheckpointStorage::publish) in the same folder.
+    fn write_unpublished(&self, path: &str, make: &mut Make<'_>) -> Result<(), CheckpointError> {
+        self.write_stream(path, make)
+    }
+
+    /// Returns `true` if the storage offers [`CheckpointStorage::append`].
+    fn can_append(&self) -> bool {
+        false
+    }
+
+    /// Continues a file after its first `offset` bytes, which stay as they are even after a failure. After success the new
+    /// bytes survive a power loss. Fails if the file is missing or shorter.
+    fn append(
+        &self,
+        path: &str,
+        _offset: u64,
+        _make: &mut Make<'_>,
+    ) -> Result<(), CheckpointError> {
+        Err(CheckpointError::BadPath {
+            path: self.location(path),
+            reason: "its storage can't append to a file",
+        })
     }
 
     /// Hints that a file will hardly be read, so it need not stay in any cache.

@@ -15,6 +15,20 @@ pub struct ExpectedFile {
     checksum: Checksum,
     /// `true` for a subtask's file. It ends with its own checksum and a marker, which the checksum doesn't cover.
     has_end: bool,
+    /// `true` for the file of a log. It may be longer in the storage, and shorter in an earlier checkpoint.
+    pub grows: bool,
+}
+
+/// Returns the request for a file from `offset` on. No path has a colon.
+pub fn request_from(path: &str, offset: u64) -> String {
+    if offset == 0 { path.to_owned() } else { format!("{path}:{offset}") }
+}
+
+/// Returns the path and the offset of a [request](request_from).
+pub fn parse_request(request: &str) -> (&str, u64) {
+    let parsed =
+        request.split_once(':').and_then(|(path, offset)| Some((path, offset.parse().ok()?)));
+    parsed.unwrap_or((request, 0))
 }
 
 /// Returns all files of the checkpoint in `folder`, without its metadata.
@@ -24,6 +38,7 @@ pub fn expected_files(metadata: &CheckpointMetadata, folder: &str) -> Vec<Expect
         length: file.length,
         checksum: file.checksum,
         has_end,
+        grows: file.is_log(),
     };
 
     let of_subtasks = metadata
@@ -34,6 +49,20 @@ pub fn expected_files(metadata: &CheckpointMetadata, folder: &str) -> Vec<Expect
         .iter()
         .map(|file| expected(metadata.shared_path(folder, file), file, false));
     of_subtasks.chain(shared).collect()
+}
+
+/// The bytes of a file that were compared, from which the comparison continues after the file has grown.
+#[derive(Clone)]
+pub struct VerifiedBytes {
+    checksum: Running,
+    /// The number of bytes.
+    pub length: u64,
+}
+
+impl Default for VerifiedBytes {
+    fn default() -> Self {
+        VerifiedBytes { checksum: Checksum::begin(), length: 0 }
+    }
 }
 
 /// The comparison of a file's bytes, which arrive in chunks.
@@ -48,7 +77,20 @@ pub struct FileVerifier<'a> {
 impl<'a> FileVerifier<'a> {
     /// Starts the comparison with the first byte.
     pub fn new(file: &'a ExpectedFile) -> Self {
-        FileVerifier { file, checksum: Checksum::begin(), length: 0, end: Vec::new() }
+        FileVerifier::after(file, VerifiedBytes::default())
+    }
+
+    /// Starts the comparison after bytes that an earlier one has seen.
+    pub fn after(
+        file: &'a ExpectedFile,
+        VerifiedBytes { checksum, length }: VerifiedBytes,
+    ) -> Self {
+        FileVerifier { file, checksum, length, end: Vec::new() }
+    }
+
+    /// Ends the comparison. Returns `None` unless the file is intact.
+    pub fn finish(self) -> Option<VerifiedBytes> {
+        self.is_intact().then_some(VerifiedBytes { checksum: self.checksum, length: self.length })
     }
 
     /// Adds the next chunk.

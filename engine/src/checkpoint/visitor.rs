@@ -5,20 +5,19 @@
 //! by step while records flow again. In a later attempt the same call loads the state. So the saved
 //! and the loaded state always match.
 
-use std::collections::BTreeMap;
+pub use super::snapshot_builder::SnapshotBuilder;
 
 use super::codec::{StateValue, decode, encode};
 use super::conversion::EntryCodec;
-use super::entry_type::{EntryType, Layout, types_state};
-use super::handover::{NO_VALUE, Tracking, change_names};
-use super::keyed::{CheckpointedState, KeyedSection};
+use super::entry_type::Layout;
+use super::keyed::CheckpointedState;
 use super::lookup::{ExtendEntry, FoundEntries, Lookup};
 use super::restore::{PresentState, RestoredOperator};
 use super::schema::{check_readable, stored_name};
-use super::snapshot::{StateData, StateKind, StateSnapshot};
+use super::snapshot::StateKind;
 use super::{ownership, progress};
 use crate::checkpoint::backing_store::{BackingStore, MemoryReservation};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::time::Timestamp;
 
 /// State without keys, as a list of elements.
@@ -81,207 +80,6 @@ impl CheckpointedList for Opaque {
     fn load(&mut self, elements: &[&[u8]]) -> Result {
         self.0.extend(elements.iter().map(|element| element.to_vec()));
         Ok(())
-    }
-}
-
-/// Collects the snapshots of all states of one operator.
-#[derive(Debug, Default)]
-pub struct SnapshotBuilder {
-    states: Vec<Captured>,
-    max_parallelism: u32,
-    shares_files: bool,
-    streams: bool,
-    tracking: Tracking,
-    has_loaded_base: bool,
-    /// The states of which only the changes are saved, each with the position of its changed entries in `states`.
-    changed: Vec<(String, usize)>,
-    types: BTreeMap<String, EntryType>,
-}
-
-#[derive(Debug)]
-struct Captured {
-    image: StateSnapshot,
-    section: Option<KeyedSection>,
-    complete: bool,
-}
-
-impl SnapshotBuilder {
-    /// Creates a builder for an operator with `max_parallelism` key groups.
-    pub fn new(max_parallelism: u32) -> Self {
-        SnapshotBuilder { max_parallelism, ..SnapshotBuilder::default() }
-    }
-
-    /// Sets the way in which the snapshot treats the changes of tables.
-    pub fn tracking(mut self, tracking: Tracking) -> Self {
-        self.tracking = tracking;
-        self
-    }
-
-    /// Lets tables that restart their tracking save only their changes, because the next run has all other entries.
-    pub(crate) fn after_loaded_base(mut self, is_loaded: bool) -> Self {
-        self.has_loaded_base = is_loaded;
-        self
-    }
-
-    /// Allows states that are read while their file is written.
-    pub fn streaming(mut self, streams: bool) -> Self {
-        self.streams = streams;
-        self
-    }
-
-    /// Allows incremental snapshots, whose files several checkpoints share.
-    pub fn incremental(mut self, shares: bool) -> Self {
-        self.shares_files = shares;
-        self
-    }
-
-    /// Returns `true` if every incomplete snapshot waits for another thread.
-    pub fn waits(&self) -> bool {
-        self.states
-            .iter()
-            .filter(|state| !state.complete)
-            .all(|state| state.section.as_ref().is_some_and(KeyedSection::waits))
-    }
-
-    /// Returns the size in bytes of the keyed state that has been saved.
-    pub fn bytes(&self) -> usize {
-        self.states.iter().filter_map(|state| state.section.as_ref()).map(KeyedSection::bytes).sum()
-    }
-
-    /// Returns `true` if every state has been saved completely.
-    pub fn complete(&self) -> bool {
-        self.states.iter().all(|state| state.complete)
-    }
-
-    /// Returns the snapshots, in the order in which the operator named its states.
-    pub fn into_states(self) -> Vec<StateSnapshot> {
-        self.states
-            .into_iter()
-            .map(|state| {
-                let data = state.section.map_or(state.image.data, KeyedSection::into_data);
-                StateSnapshot { data, ..state.image }
-            })
-            .collect()
-    }
-
-    /// Returns the snapshots, followed by the description of their entries.
-    pub(crate) fn into_described_states(self) -> Vec<StateSnapshot> {
-        let types = (!self.states.is_empty()).then(|| types_state(&self.types));
-        self.into_states().into_iter().chain(types).collect()
-    }
-
-    fn describe(&mut self, name: &str, codec: Option<EntryCodec>) {
-        self.types.extend(codec.map(|codec| (name.to_owned(), codec.entry_type())));
-    }
-
-    fn add_state(
-        &mut self,
-        name: &str,
-        kind: StateKind,
-        key_type: &str,
-        value_type: &str,
-    ) -> Result<&mut Captured> {
-        // A restore finds states by name, so the second one would get the content of the first.
-        if self.states.iter().any(|state| state.image.name == name) {
-            return Err(Error::internal(format_args!("two states are named '{name}'")));
-        }
-
-        let keyed = kind == StateKind::Keyed;
-        self.states.push(Captured {
-            image: StateSnapshot {
-                name: name.to_owned(),
-                kind,
-                key_type: key_type.to_owned(),
-                value_type: value_type.to_owned(),
-                // Only a placeholder: `elements` replaces it, and keyed state is in `section`.
-                data: StateData::Elements(Vec::new()),
-            },
-            section: keyed.then(|| {
-                KeyedSection::new(self.max_parallelism)
-                    .sharing_files(self.shares_files)
-                    .streaming(self.streams)
-            }),
-            complete: !keyed,
-        });
-
-        let last = self.states.len() - 1;
-        Ok(&mut self.states[last])
-    }
-
-    /// Starts the snapshot of a keyed state, or of its changes.
-    fn start_keyed(&mut self, name: &str, state: &mut (impl CheckpointedState + ?Sized)) -> Result {
-        let (key, _) = state.types();
-        let value = state.value_type();
-        self.describe(name, state.entry_codec());
-
-        let tracking = self.tracking;
-        let mut has_changes = false;
-        state.visit_table(&mut |table| {
-            has_changes = match tracking {
-                Tracking::Unchanged | Tracking::Stop => false,
-                Tracking::Restart => self.has_loaded_base && table.start_changes(true),
-                Tracking::SaveChanges => table.start_changes(false),
-                Tracking::PreferChanges => table.has_few_changes() && table.start_changes(false),
-            };
-            if !has_changes && matches!(tracking, Tracking::Restart | Tracking::Stop) {
-                table.track_changes(tracking == Tracking::Restart);
-            }
-            Ok(())
-        })?;
-
-        if !has_changes {
-            self.add_state(name, StateKind::Keyed, key, &value)?;
-            return state.start_snapshot();
-        }
-
-        // Changes are saved as two adjacent states: the changed entries, then the removed keys.
-        self.changed.push((name.to_owned(), self.states.len()));
-        for (name, value) in change_names(name).into_iter().zip([&*value, NO_VALUE]) {
-            self.add_state(&name, StateKind::Keyed, key, value)?;
-        }
-        Ok(())
-    }
-
-    /// Continues the snapshot of a keyed state, or of its changes, by about `budget` entries.
-    fn save_keyed(
-        &mut self,
-        name: &str,
-        state: &mut (impl CheckpointedState + ?Sized),
-        budget: usize,
-    ) -> Result {
-        if let Some((_, position)) = self.changed.iter().find(|(changed, _)| changed == name) {
-            if let [changed, removed, ..] = &mut self.states[*position..]
-                && let (Some(entries), Some(keys)) = (&mut changed.section, &mut removed.section)
-            {
-                state.visit_table(&mut |table| {
-                    changed.complete = table.continue_changes([entries, keys], budget)?;
-                    Ok(())
-                })?;
-                removed.complete = changed.complete;
-            }
-            return Ok(());
-        }
-
-        let captured = self.find(name)?;
-        if !captured.complete
-            && let Some(section) = &mut captured.section
-        {
-            // `write_snapshot` sets this again while it waits for another thread.
-            section.wait(false);
-            captured.complete = state.write_snapshot(section, budget)?;
-            if captured.complete && section.bytes() > 0 {
-                let (key, value) = state.types();
-                check_readable(key)?;
-                check_readable(value)?;
-            }
-        }
-        Ok(())
-    }
-
-    fn find(&mut self, name: &str) -> Result<&mut Captured> {
-        self.states.iter_mut().find(|state| state.image.name == name).ok_or_else(|| {
-            Error::internal(format_args!("the state '{name}' was not there at the barrier"))
-        })
     }
 }
 
@@ -516,9 +314,7 @@ impl<'a> StateVisitor<'a> {
                     check_readable(state.type_name())?;
                 }
                 builder.describe(name, state.element_codec());
-                let captured = builder.add_state(name, kind, "", state.type_name())?;
-                captured.image.data = StateData::Elements(elements);
-                Ok(())
+                builder.add_elements(name, kind, state.type_name(), elements)
             }
             // Lists are saved at the barrier as a whole, and never spill.
             Mode::WriteSnapshot(..)

@@ -49,6 +49,17 @@ impl WriteBatch {
         Ok(())
     }
 
+    /// Adds the write of an encoded value, or the deletion of its key.
+    pub(crate) fn set(&mut self, key: &[u8], value: Option<&[u8]>) {
+        self.bytes.extend_from_slice(key);
+        let key_end = self.bytes.len();
+        self.bytes.extend_from_slice(value.unwrap_or_default());
+
+        let end = value.map_or(End::Delete(None), |_| End::Put(self.bytes.len(), None));
+        self.ends.push((key_end, end));
+        progress::entry_moved();
+    }
+
     /// Promises that the last change replaces a value of this length. The store may then skip a read.
     pub fn set_replaced(&mut self, length: u16) {
         if let Some((_, End::Put(_, replaced) | End::Delete(replaced))) = self.ends.last_mut() {

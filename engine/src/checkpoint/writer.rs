@@ -30,7 +30,7 @@ pub fn write_snapshot_to(
     let location = storage.location(&path);
 
     let mut written = None;
-    storage.write_stream(&path, &mut |put| {
+    storage.write_unpublished(&path, &mut |put| {
         let mut writer = Writer { location: &location, put, length: 0, hash: Checksum::begin() };
         written = Some(writer.write_snapshot(image)?);
         Ok(())

@@ -1,9 +1,10 @@
 //! Snapshots of an operator's state: started at a barrier, written over the next turns, and restored later.
 
 use super::Node;
+use crate::checkpoint::log::OperatorLogs;
 use crate::checkpoint::visitor::SnapshotBuilder;
 use crate::checkpoint::{
-    Barrier, BarrierKind, CheckpointId, CheckpointMode, Identity, Participant, StateVisitor,
+    Barrier, BarrierKind, CheckpointId, CheckpointMode, Identity, Notice, Participant, StateVisitor,
 };
 use crate::error::Result;
 use crate::operator::Operator;
@@ -15,6 +16,10 @@ const SAVED_BYTES_IN_A_TURN: usize = 1 << 20;
 /// Entries that are written before their size is known, and the least number afterwards.
 const FIRST_STEP: usize = 64;
 
+/// The aborted checkpoints in a row after which all logs begin again. A deleted file may be the cause, and the job must get over
+/// that before it fails.
+const MAX_ABORTS_OF_A_LOG: u32 = 2;
+
 /// The operator's part in the subtask's checkpoints.
 pub(super) struct NodeCheckpoints {
     participant: Participant,
@@ -22,6 +27,65 @@ pub(super) struct NodeCheckpoints {
     pub(super) pending: Option<PendingSnapshot>,
     /// The checkpoint since which the operator's tables track their changes.
     tracked_since: Option<CheckpointId>,
+    logs: OperatorLogs,
+    /// The checkpoints that were aborted since the latest complete one.
+    aborts: u32,
+}
+
+impl NodeCheckpoints {
+    fn new(participant: Participant, identity: Identity) -> Self {
+        let logs = OperatorLogs::default();
+        NodeCheckpoints {
+            participant,
+            identity,
+            pending: None,
+            tracked_since: None,
+            logs,
+            aborts: 0,
+        }
+    }
+
+    fn create_builder(&mut self, barrier: Barrier) -> SnapshotBuilder {
+        let shares_files = barrier.kind == BarrierKind::Checkpoint;
+        let is_loaded =
+            self.tracked_since.is_some_and(|since| self.participant.is_loaded_until(since));
+        let mut builder = SnapshotBuilder::new(self.identity.max_parallelism)
+            .after_loaded_base(is_loaded && shares_files)
+            .tracking(self.participant.handover().tracking(barrier, &mut self.tracked_since))
+            .incremental(shares_files)
+            .streaming(!shares_files);
+
+        if shares_files {
+            if self.aborts >= MAX_ABORTS_OF_A_LOG {
+                self.aborts = 0;
+                self.logs.forget();
+            }
+            self.logs.start_checkpoint(self.participant.log_limits());
+            builder.logs = std::mem::take(&mut self.logs);
+        }
+        builder
+    }
+
+    fn take_logs_back(&mut self, ended: &mut PendingSnapshot) {
+        if ended.barrier.kind == BarrierKind::Checkpoint {
+            self.logs = std::mem::take(&mut ended.builder.logs);
+        }
+    }
+
+    /// Handles the outcome of a checkpoint. Returns `true` if that aborts the pending snapshot.
+    pub(super) fn notify(&mut self, notice: Notice) -> bool {
+        let Notice::Aborted { id } = notice else {
+            self.aborts = 0;
+            return false;
+        };
+
+        self.aborts += 1;
+        let Some(mut aborted) = self.pending.take_if(|pending| pending.barrier.id <= id) else {
+            return false;
+        };
+        self.take_logs_back(&mut aborted);
+        true
+    }
 }
 
 /// A snapshot that was started at a barrier and is not complete.
@@ -81,8 +145,7 @@ where
             }
         }
 
-        self.checkpoints =
-            Some(NodeCheckpoints { participant, identity, pending: None, tracked_since: None });
+        self.checkpoints = Some(NodeCheckpoints::new(participant, identity));
         Ok(self)
     }
 
@@ -149,17 +212,7 @@ where
             return Ok(());
         }
 
-        let shares_files = barrier.kind == BarrierKind::Checkpoint;
-        let handover = checkpoints.participant.handover();
-        let is_loaded = checkpoints
-            .tracked_since
-            .is_some_and(|since| checkpoints.participant.is_loaded_until(since));
-        let mut builder = SnapshotBuilder::new(checkpoints.identity.max_parallelism)
-            .after_loaded_base(is_loaded && shares_files)
-            .tracking(handover.tracking(barrier, &mut checkpoints.tracked_since))
-            .incremental(shares_files)
-            .streaming(!shares_files);
-
+        let mut builder = checkpoints.create_builder(barrier);
         self.guarded(|op, _| {
             op.begin_checkpoint(barrier.id);
             op.state(&mut StateVisitor::start_snapshot(&mut builder))
@@ -233,6 +286,7 @@ where
             return Ok(());
         }
 
+        checkpoints.take_logs_back(&mut pending);
         let PendingSnapshot { barrier, watermark, .. } = pending;
         let states = pending.builder.into_described_states();
         let image =

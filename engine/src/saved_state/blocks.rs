@@ -4,6 +4,8 @@ use super::OpenStore;
 use crate::checkpoint::backing_store::BackingStore;
 use crate::checkpoint::entry_type::RawEntry;
 use crate::checkpoint::handover::{change_names, earlier};
+use crate::checkpoint::log::{GroupChanges, LogManifest, NewestFirst, scan_with_log};
+use crate::checkpoint::schema::Input;
 use crate::checkpoint::snapshot::KeyGroupSnapshot;
 use crate::checkpoint::stream::{ENTRIES, EntryStream};
 use crate::checkpoint::{
@@ -76,7 +78,8 @@ pub(super) struct Blocks {
     /// The number of blocks that were read from the first layer.
     position: usize,
     scan: Option<StoreScan>,
-    /// Hashes of the keys in newer layers.
+    log: Option<NewestFirst>,
+    /// The identities of the entries in newer layers and pieces.
     hidden: HashSet<u128>,
 }
 
@@ -109,12 +112,25 @@ impl Blocks {
             layers,
             position: 0,
             scan: None,
+            log: None,
             hidden: HashSet::new(),
         }
     }
 
     fn next_block(&mut self) -> Result<Option<Block>> {
-        while let Some(&(layer, _)) = self.layers.front() {
+        while let Some(&(layer, ref data)) = self.layers.front() {
+            // A log is the last layer.
+            if let StateData::Files(image) = data
+                && image.index.is_only_log()
+            {
+                let log = self.log.get_or_insert_with(|| NewestFirst::new(&image.index));
+                let changes = log.next_group(&*self.files.storage).map_err(Error::user)?;
+                let Some(changes) = changes else { return Ok(None) };
+
+                let entry_type = described(&self.entry_type)?;
+                return newest_in(changes, image, entry_type, &mut self.hidden).map(Some);
+            }
+
             let Some(block) = self.read_layer()? else {
                 self.layers.pop_front();
                 self.position = 0;
@@ -124,14 +140,14 @@ impl Blocks {
 
             let entry_type = || described(&self.entry_type);
             let hidden = &mut self.hidden;
-            let mut hide = |entry: RawEntry<'_>| Ok(hidden.insert(xxh3_128(entry.key)));
+            let mut hide = |entry: RawEntry<'_>| Ok(hidden.insert(identity(entry)?));
             match layer {
                 Layer::Changed => return block.filter(entry_type()?, hide).map(Some),
                 Layer::Removed => drop(block.filter(&entry_type()?.of_removed_keys(), &mut hide)?),
                 Layer::Whole if hidden.is_empty() => return Ok(Some(block)),
                 Layer::Whole => {
                     return block
-                        .filter(entry_type()?, |entry| Ok(!hidden.contains(&xxh3_128(entry.key))))
+                        .filter(entry_type()?, |entry| Ok(!hidden.contains(&identity(entry)?)))
                         .map(Some);
                 }
             }
@@ -180,6 +196,27 @@ impl Blocks {
     }
 }
 
+/// Returns a hash of an entry's key, and of the time or the slice that belongs to it.
+fn identity(entry: RawEntry<'_>) -> Result<u128> {
+    let number = if entry.header.is_empty() { 0 } else { Input(entry.header).unsigned(64)? };
+    Ok(xxh3_128(entry.key).wrapping_add(number))
+}
+
+/// Returns the logged entries that no newer change hides. Then these changes hide older ones, too.
+fn newest_in(
+    changes: GroupChanges<'_>,
+    log: &IncrementalSnapshot,
+    entry_type: &EntryType,
+    hidden: &mut HashSet<u128>,
+) -> Result<Block> {
+    let mut hide = |entry: RawEntry<'_>| Ok(hidden.insert(identity(entry)?));
+    let bytes = LogManifest::of(log)?.bring_up_to_date(changes.entries)?.into_owned();
+    let newest = Block { group: changes.group, entries: 0, bytes }.filter(entry_type, &mut hide)?;
+
+    entry_type.of_removed_keys().each(changes.removed, &mut |key| hide(key).map(drop))?;
+    Ok(newest)
+}
+
 pub(super) fn described(entry_type: &Option<EntryType>) -> Result<&EntryType> {
     entry_type.as_ref().ok_or_else(|| {
         Error::user(
@@ -225,7 +262,7 @@ impl StoreScan {
             key_groups: max_parallelism,
             origin: Some(&files.shared),
         };
-        let scan = store.scan_files(&restored, image)?;
+        let scan = scan_with_log(&mut *store, &restored, image)?;
         Ok(StoreScan {
             entries: ScanStream { scan, transform },
             has_ended: false,

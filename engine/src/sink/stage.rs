@@ -250,8 +250,8 @@ impl<T, W: SinkWriter<T>> SinkStage<T, W> {
                 entries: local.names().map_or(0, |names| names.len() as u64),
                 ..FilesIndex::default()
             },
-            manifest: Vec::new(),
             local: Local(Some(local)),
+            ..IncrementalSnapshot::default()
         }))
     }
 

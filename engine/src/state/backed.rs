@@ -5,6 +5,7 @@ use super::cache::WriteBackCache;
 use super::tracked::Tracked;
 use crate::checkpoint::backing_store::AccessPattern;
 use crate::checkpoint::handover::{TrackedTable, VisitTable};
+use crate::checkpoint::log::LoggedState;
 use crate::checkpoint::stream::EntryStream;
 use crate::checkpoint::{
     CheckpointedState, Entries, EntryCodec, FoundEntries, IncrementalSnapshot, Key, KeyedSection,
@@ -375,6 +376,14 @@ impl<K: Key, V: StateValue> CheckpointedState for BackedTable<K, V> {
 
     fn load(&mut self, entries: &mut Entries<'_>) -> Result {
         self.checkpointed().load(entries)
+    }
+
+    fn logged(&mut self) -> Option<&mut dyn LoggedState> {
+        self.checkpointed().logged()
+    }
+
+    fn unload(&mut self, removed: &mut Entries<'_>) -> Result {
+        self.remove_keys(removed)
     }
 
     fn visit_table(&mut self, visit: &mut VisitTable<'_>) -> Result {

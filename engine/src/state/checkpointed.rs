@@ -6,6 +6,7 @@ use super::migration::{Migration, Migrations, StateFormat, element_name, none_fi
 use super::ttl::{Lifetime, oldest_alive};
 use crate::checkpoint::codec::{decode, encode};
 use crate::checkpoint::handover::VisitTable;
+use crate::checkpoint::log::LoggedState;
 use crate::checkpoint::stream::EntryStream;
 use crate::checkpoint::{
     CheckpointedState, Entries, EntryCodec, FoundEntries, IncrementalSnapshot, Key, KeyedSection,
@@ -152,6 +153,14 @@ impl<K: Key, C: StateEntry> CheckpointedState for CheckpointedTable<'_, K, C> {
         self.entries.enforce_memory_limit()
     }
 
+    fn logged(&mut self) -> Option<&mut dyn LoggedState> {
+        self.entries.logged()
+    }
+
+    fn unload(&mut self, removed: &mut Entries<'_>) -> Result {
+        self.entries.unload(removed)
+    }
+
     fn visit_table(&mut self, visit: &mut VisitTable<'_>) -> Result {
         visit(self.entries)
     }
@@ -184,7 +193,7 @@ impl<K: Key, C: StateEntry> CheckpointedState for CheckpointedTable<'_, K, C> {
 
             match entry {
                 Some(entry) => self.entries.set(hash, key, entry)?,
-                // The base of a handover may have an older entry.
+                // A log, or the base of a handover, may have an older entry.
                 None => _ = self.entries.remove(hash, &key)?,
             }
             self.entries.enforce_memory_limit()?;

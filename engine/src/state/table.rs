@@ -1,7 +1,11 @@
 //! A hash table that gets the key's hash from its caller, who knows it already.
 
+mod logged;
+
+use super::changes::Changes;
 use super::table_snapshot::TableSnapshot;
 use crate::checkpoint::codec::{self, encode_fast};
+use crate::checkpoint::log::LoggedState;
 use crate::checkpoint::{
     CheckpointedState, EncodedEntries, Entries, EntryCodec, FoundEntries, Key, KeyedSection,
     Layout, StateValue, Wanted, progress, stored_name,
@@ -25,11 +29,13 @@ pub struct KeyTable<K, V> {
     entries: Table<K, V>,
     /// The progress of a snapshot, if there is one.
     frozen: Option<Box<TableSnapshot<K, V>>>,
+    /// The changes since the latest checkpoint, if the table has a log.
+    changes: Option<Box<Changes<(K, V)>>>,
 }
 
 impl<K, V> Default for KeyTable<K, V> {
     fn default() -> Self {
-        KeyTable { entries: Table::new_in(HugePages), frozen: None }
+        KeyTable { entries: Table::new_in(HugePages), frozen: None, changes: None }
     }
 }
 
@@ -43,9 +49,9 @@ impl<K, V> Drop for KeyTable<K, V> {
 }
 
 impl<K: Clone, V: Clone> Clone for KeyTable<K, V> {
-    /// Copies the entries, but not the snapshot in progress.
+    /// Copies the entries, but neither the snapshot in progress nor the tracked changes.
     fn clone(&self) -> Self {
-        KeyTable { entries: self.entries.clone(), frozen: None }
+        KeyTable { entries: self.entries.clone(), frozen: None, changes: None }
     }
 }
 
@@ -59,7 +65,11 @@ impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for KeyTable<K, V> {
 impl<K: Hash + Eq, V> KeyTable<K, V> {
     /// Creates an empty table with room for `capacity` keys.
     pub fn with_capacity(capacity: usize) -> Self {
-        KeyTable { entries: Table::with_capacity_in(capacity, HugePages), frozen: None }
+        KeyTable {
+            entries: Table::with_capacity_in(capacity, HugePages),
+            frozen: None,
+            changes: None,
+        }
     }
 
     /// Returns the value of a key.
@@ -77,8 +87,8 @@ impl<K: Hash + Eq, V> KeyTable<K, V> {
     /// Returns the value of a key, to change it.
     #[inline]
     pub fn get_mut(&mut self, hash: u64, key: &K) -> Option<&mut V> {
-        if self.frozen.is_some() {
-            return self.get_mut_frozen(hash, key);
+        if self.is_watched() {
+            return self.get_mut_watched(hash, key);
         }
         self.entries.find_mut(hash, |(k, _)| k == key).map(|(_, v)| v)
     }
@@ -86,8 +96,8 @@ impl<K: Hash + Eq, V> KeyTable<K, V> {
     /// Returns the value of a key. A missing value is created with `make`.
     #[inline(always)]
     pub fn get_or_insert_with(&mut self, hash: u64, key: K, make: impl FnOnce() -> V) -> &mut V {
-        if self.frozen.is_some() {
-            return self.get_or_insert_frozen(hash, key, make).0;
+        if self.is_watched() {
+            return self.get_or_insert_watched(hash, key, make).0;
         }
 
         match self.entries.entry(hash, |(k, _)| *k == key, |(k, _)| key_hash(k)) {
@@ -117,8 +127,8 @@ impl<K: Hash + Eq, V> KeyTable<K, V> {
     ) where
         K: Clone,
     {
-        if self.frozen.is_some() {
-            let (value, existed) = self.get_or_insert_frozen(hash, key.clone(), make);
+        if self.is_watched() {
+            let (value, existed) = self.get_or_insert_watched(hash, key.clone(), make);
             if existed {
                 change(value);
             }
@@ -144,11 +154,11 @@ impl<K: Hash + Eq, V> KeyTable<K, V> {
         change: impl FnOnce(&mut V, T),
         make: impl FnOnce(T) -> V,
     ) {
-        if self.frozen.is_some() {
-            match self.get_mut_frozen(hash, &key) {
+        if self.is_watched() {
+            match self.get_mut_watched(hash, &key) {
                 Some(value) => change(value, input),
                 None => {
-                    self.insert_frozen(hash, key, make(input));
+                    self.insert_watched(hash, key, make(input));
                 }
             }
             return;
@@ -166,8 +176,8 @@ impl<K: Hash + Eq, V> KeyTable<K, V> {
     #[inline]
     pub fn insert_new(&mut self, hash: u64, key: K, value: V) -> &mut V {
         debug_assert!(self.get(hash, &key).is_none(), "the caller found no value of this key");
-        if self.frozen.is_some() {
-            return self.insert_frozen(hash, key, value);
+        if self.is_watched() {
+            return self.insert_watched(hash, key, value);
         }
 
         let entry = self.entries.insert_unique(hash, (key, value), |(k, _)| key_hash(k));
@@ -176,8 +186,8 @@ impl<K: Hash + Eq, V> KeyTable<K, V> {
 
     /// Removes a key and returns its value.
     pub fn remove(&mut self, hash: u64, key: &K) -> Option<V> {
-        if self.frozen.is_some() {
-            self.keep(hash, key);
+        if self.is_watched() {
+            return self.remove_watched(hash, key);
         }
 
         let found = self.entries.find_entry(hash, |(k, _)| k == key).ok()?;
@@ -202,8 +212,8 @@ impl<K: Hash + Eq, V> KeyTable<K, V> {
 
     /// Reserves room for `more` additional keys.
     pub fn reserve(&mut self, more: usize) {
-        if self.frozen.is_some() {
-            // The snapshot knows entries by their buckets, so the table must not move them on its own.
+        if self.is_watched() {
+            // Snapshots and logs know entries by their buckets, so the table must not move them on its own.
             self.make_room(more);
         }
         self.entries.reserve(more, |(k, _)| key_hash(k));
@@ -258,20 +268,42 @@ impl<K: Hash + Eq, V> KeyTable<K, V> {
         frozen.take_early().map(Some)
     }
 
-    /// Saves the value of a key that is about to change. Returns its bucket.
-    fn keep(&mut self, hash: u64, key: &K) -> Option<usize> {
-        let bucket = self.entries.find_bucket_index(hash, |(k, _)| k == key);
-        if let (Some(bucket), Some(frozen)) = (bucket, &mut self.frozen) {
-            frozen.keep(bucket, &self.entries);
-        }
-        bucket
+    /// Returns `true` if a snapshot or a log must know of each change.
+    #[inline(always)]
+    fn is_watched(&self) -> bool {
+        self.frozen.is_some() | self.changes.is_some()
     }
 
-    // Access during a snapshot. Separate functions keep the usual ones small.
+    /// Tells the snapshot and the log that the value of a key is about to change. Returns its bucket.
+    fn keep(&mut self, hash: u64, key: &K) -> Option<usize> {
+        self.changes.take_if(|changes| changes.slots.is_useless());
+        let bucket = self.entries.find_bucket_index(hash, |(k, _)| k == key)?;
+
+        if let Some(frozen) = &mut self.frozen {
+            frozen.keep(bucket, &self.entries);
+        }
+        if let Some(changes) = &mut self.changes {
+            changes.before_change(bucket, self.entries.get_bucket(bucket)?);
+        }
+        Some(bucket)
+    }
+
+    // Access to a watched table. Separate functions keep the usual ones small.
 
     #[cold]
     #[inline(never)]
-    fn get_mut_frozen(&mut self, hash: u64, key: &K) -> Option<&mut V> {
+    fn remove_watched(&mut self, hash: u64, key: &K) -> Option<V> {
+        let bucket = self.keep(hash, key)?;
+        let (entry, _) = self.entries.get_bucket_entry(bucket).ok()?.remove();
+        if let Some(changes) = &mut self.changes {
+            changes.after_removal(&entry);
+        }
+        Some(entry.1)
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn get_mut_watched(&mut self, hash: u64, key: &K) -> Option<&mut V> {
         let bucket = self.keep(hash, key)?;
         self.entries.get_bucket_mut(bucket).map(|(_, v)| v)
     }
@@ -279,14 +311,14 @@ impl<K: Hash + Eq, V> KeyTable<K, V> {
     /// Returns the value, and `true` if it existed before.
     #[cold]
     #[inline(never)]
-    fn get_or_insert_frozen(
+    fn get_or_insert_watched(
         &mut self,
         hash: u64,
         key: K,
         make: impl FnOnce() -> V,
     ) -> (&mut V, bool) {
         let Some(bucket) = self.keep(hash, &key) else {
-            return (self.insert_frozen(hash, key, make()), false);
+            return (self.insert_watched(hash, key, make()), false);
         };
 
         let (_, value) =
@@ -296,27 +328,52 @@ impl<K: Hash + Eq, V> KeyTable<K, V> {
 
     #[cold]
     #[inline(never)]
-    fn insert_frozen(&mut self, hash: u64, key: K, value: V) -> &mut V {
-        self.make_room(1);
+    fn insert_watched(&mut self, hash: u64, key: K, value: V) -> &mut V {
+        self.changes.take_if(|changes| changes.slots.is_useless());
+        if self.entries.capacity() == self.entries.len() {
+            self.make_room(1);
+        }
+
         let entry = self.entries.insert_unique(hash, (key, value), |(k, _)| key_hash(k));
         if let Some(frozen) = &mut self.frozen {
             frozen.filled(entry.bucket_index());
         }
+        if let Some(changes) = &mut self.changes {
+            changes.slots.mark_changed(entry.bucket_index());
+        }
         &mut entry.into_mut().1
     }
 
-    /// Grows the table during a snapshot, which must know the new buckets of the entries.
+    /// Grows a watched table. Its snapshot and its log must know the new buckets of the entries.
     #[cold]
     #[inline(never)]
     fn make_room(&mut self, more: usize) {
         let len = self.entries.len();
-        let capacity = self.entries.capacity();
-        if let Some(frozen) = &mut self.frozen
-            && capacity - len < more
-        {
-            // Removed entries may take up the room. Then a table of the same size is large enough.
-            let larger = Table::with_capacity_in((len + more).max(len * 2), HugePages);
-            self.entries = frozen.relocate(&mut self.entries, larger);
+        if self.entries.capacity() - len >= more {
+            return;
+        }
+
+        // Removed entries may take up the room. Then a table of the same size is large enough.
+        let larger = Table::with_capacity_in((len + more).max(len * 2), HugePages);
+        let buckets = larger.num_buckets();
+        let mut old = std::mem::replace(&mut self.entries, larger);
+        let mut tell_snapshot = self.frozen.as_mut().map(|frozen| frozen.relocate(buckets));
+        let mut tell_log = self.changes.as_mut().map(|changes| changes.slots.relocate(buckets));
+
+        for from in 0..old.num_buckets() {
+            let Ok(entry) = old.get_bucket_entry(from) else {
+                continue;
+            };
+            let (entry, _) = entry.remove();
+            let hash = key_hash(&entry.0);
+            let to = self.entries.insert_unique(hash, entry, |(k, _)| key_hash(k)).bucket_index();
+
+            if let Some(tell) = &mut tell_snapshot {
+                tell(from, to);
+            }
+            if let Some(tell) = &mut tell_log {
+                tell(from, to);
+            }
         }
     }
 
@@ -324,6 +381,9 @@ impl<K: Hash + Eq, V> KeyTable<K, V> {
     fn keep_all(&mut self) {
         if let Some(frozen) = &mut self.frozen {
             frozen.keep_all(&self.entries);
+        }
+        if let Some(changes) = &mut self.changes {
+            changes.before_all_change(&|bucket| self.entries.get_bucket(bucket));
         }
     }
 }
@@ -411,6 +471,17 @@ impl<K: Key, V: StateValue> CheckpointedState for KeyTable<K, V> {
     fn load(&mut self, entries: &mut Entries<'_>) -> Result {
         while let Some((hash, key, value)) = entries.next_owned()? {
             self.insert(hash, key, value);
+        }
+        Ok(())
+    }
+
+    fn logged(&mut self) -> Option<&mut dyn LoggedState> {
+        Some(self)
+    }
+
+    fn unload(&mut self, removed: &mut Entries<'_>) -> Result {
+        while let Some((hash, key, ())) = removed.next_owned()? {
+            self.remove(hash, &key);
         }
         Ok(())
     }

@@ -103,32 +103,20 @@ impl<K: Hash, V> TableSnapshot<K, V> {
         self.done = Marks::default();
     }
 
-    /// Moves all entries into `larger`. Entries that are not saved yet keep that status in their new buckets.
-    pub fn relocate(&mut self, entries: &mut Table<K, V>, mut larger: Table<K, V>) -> Table<K, V> {
-        let has_unsaved = self.cursor < entries.num_buckets();
-        let mut done = if has_unsaved {
-            // Empty buckets count as done, so entries that come after the barrier are not saved.
-            Marks::full(larger.num_buckets())
-        } else {
-            Marks::default()
-        };
-
-        let mut old = std::mem::take(entries);
-        for bucket in 0..old.num_buckets() {
-            let Ok(entry) = old.get_bucket_entry(bucket) else {
-                continue;
-            };
-            let (entry, _) = entry.remove();
-            let hash = key_hash(&entry.0);
-            let moved = larger.insert_unique(hash, entry, |(k, _)| key_hash(k));
-            if !self.is_done(bucket) {
-                done.remove(moved.bucket_index());
-            }
+    /// Prepares for a move of all entries to so many other buckets. Returns a function to call with each old and new bucket.
+    pub fn relocate(&mut self, buckets: usize) -> impl FnMut(usize, usize) {
+        // Empty buckets count as done, so entries that come after the barrier are not saved.
+        let done = std::mem::replace(&mut self.done, Marks::full(buckets));
+        let cursor = self.cursor;
+        if cursor < usize::MAX {
+            self.cursor = 0;
         }
 
-        self.cursor = if has_unsaved { 0 } else { usize::MAX };
-        self.done = done;
-        larger
+        move |old, new| {
+            if old >= cursor && !done.contains(old) {
+                self.done.remove(new);
+            }
+        }
     }
 
     /// Removes and returns the entries that were encoded early.

@@ -7,6 +7,7 @@
 //! snapshot. A timer that was set after the barrier is skipped.
 
 mod encoded;
+mod logged;
 mod queue;
 mod spilled;
 mod unsorted;
@@ -14,6 +15,8 @@ mod unsorted;
 pub(crate) use self::queue::TimerQueue;
 pub(crate) use self::spilled::TimerFormat;
 
+use self::logged::encode_timer;
+use super::changes::Changes;
 use crate::checkpoint::{
     CheckpointedState, Entries, EntryCodec, Key, KeyedSection, Layout, stored_name,
 };
@@ -47,6 +50,8 @@ pub struct Timers<K> {
     live: HashTable<u32>,
     registered: u64,
     snapshot: Option<TimerSnapshot<K>>,
+    /// The changes since the latest checkpoint, if the timers have a log.
+    changes: Option<Box<Changes<Slot<K>>>>,
 }
 
 #[derive(Clone, Debug)]
@@ -78,6 +83,7 @@ impl<K> Default for Timers<K> {
             live: HashTable::new(),
             registered: 0,
             snapshot: None,
+            changes: None,
         }
     }
 }
@@ -126,6 +132,9 @@ impl<K: Hash + Eq> Timers<K> {
         match slots.get_mut(slot as usize) {
             Some(free) => *free = filled,
             None => slots.push(filled),
+        }
+        if self.changes.is_some() {
+            self.track_change(slot as usize, None);
         }
 
         self.heap.push(Reverse((at, registration, slot)));
@@ -215,6 +224,9 @@ impl<K: Hash + Eq> Timers<K> {
         {
             snapshot.left.push(left.clone());
         }
+        if self.changes.is_some() {
+            self.track_change(slot as usize, Some(&left));
+        }
         Some(left.timer)
     }
 
@@ -266,8 +278,8 @@ impl<K: Key> CheckpointedState for Timers<K> {
             .iter()
             .flatten()
             .filter(|slot| slot.registration < snapshot.limit);
-        for Slot { timer, registration } in before_barrier.chain(&snapshot.left) {
-            into.put(timer.hash, &(timer.at, registration, &timer.key))?;
+        for slot in before_barrier.chain(&snapshot.left) {
+            into.put_with(slot.timer.hash, |bytes| encode_timer(slot, bytes))?;
         }
 
         snapshot.left.clear();

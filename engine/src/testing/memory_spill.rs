@@ -199,7 +199,7 @@ impl Export for MapExport {
                 files: Vec::new(),
             },
             manifest: encode(&self.map)?,
-            local: Default::default(),
+            ..IncrementalSnapshot::default()
         }))
     }
 }

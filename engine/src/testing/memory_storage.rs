@@ -41,6 +41,32 @@ impl MemoryStorage {
     pub fn paths(&self) -> Vec<String> {
         self.0.lock().files.keys().cloned().collect()
     }
+
+    fn use_room(
+        &self,
+        room: &mut Option<u64>,
+        path: &str,
+        bytes: &[u8],
+    ) -> Result<(), CheckpointError> {
+        let Some(room) = room else { return Ok(()) };
+        *room = room.checked_sub(bytes.len() as u64).ok_or_else(|| CheckpointError::Failed {
+            action: "write",
+            path: self.location(path),
+            reason: "no room is left".to_owned(),
+            advice: "call set_room",
+        })?;
+        Ok(())
+    }
+}
+
+/// Returns all chunks of a stream. One that fails must leave no file.
+fn collect(make: &mut Make<'_>) -> Result<Vec<u8>, CheckpointError> {
+    let mut all = Vec::new();
+    make(&mut |chunk| {
+        all.extend_from_slice(chunk);
+        Ok(())
+    })?;
+    Ok(all)
 }
 
 impl CheckpointStorage for MemoryStorage {
@@ -56,13 +82,26 @@ impl CheckpointStorage for MemoryStorage {
     }
 
     fn write_stream(&self, path: &str, make: &mut Make<'_>) -> Result<(), CheckpointError> {
-        // Collected first, because a stream that fails must leave no file.
-        let mut all = Vec::new();
-        make(&mut |chunk| {
-            all.extend_from_slice(chunk);
-            Ok(())
-        })?;
-        self.publish(path, &all)
+        self.publish(path, &collect(make)?)
+    }
+
+    fn can_append(&self) -> bool {
+        true
+    }
+
+    fn append(&self, path: &str, offset: u64, make: &mut Make<'_>) -> Result<(), CheckpointError> {
+        let bytes = collect(make)?;
+        let Disk { files, room, .. } = &mut *self.0.lock();
+        let file = files.get_mut(path).filter(|(file, _)| file.len() as u64 >= offset);
+        let Some((file, _)) = file else {
+            return Err(CheckpointError::Missing { path: self.location(path) });
+        };
+
+        // A full disk keeps what has fitted.
+        let fitting = room.unwrap_or(u64::MAX).min(bytes.len() as u64);
+        file.truncate(offset as usize);
+        file.extend(&bytes[..fitting as usize]);
+        self.use_room(room, path, &bytes)
     }
 
     fn publish(&self, path: &str, bytes: &[u8]) -> Result<(), CheckpointError> {
@@ -71,16 +110,7 @@ impl CheckpointStorage for MemoryStorage {
             return Err(CheckpointError::Exists { path: self.location(path) });
         }
 
-        if let Some(room) = &mut disk.room {
-            *room =
-                room.checked_sub(bytes.len() as u64).ok_or_else(|| CheckpointError::Failed {
-                    action: "write",
-                    path: self.location(path),
-                    reason: "no room is left".to_owned(),
-                    advice: "call set_room",
-                })?;
-        }
-
+        self.use_room(&mut disk.room, path, bytes)?;
         let now = Timestamp(disk.now);
         disk.files.insert(path.to_owned(), (bytes.to_vec(), now));
         Ok(())

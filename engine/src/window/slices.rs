@@ -5,7 +5,7 @@
 //! divides it. Cumulative window `k` ends with slice `k`, and begins with the first slice of its period.
 
 use super::TimeWindow;
-use super::slices_state::{FiredWindows, PendingSliceSnapshot};
+use super::slices_state::{DroppedSlices, FiredWindows, PendingSliceSnapshot};
 use super::spilled::{Firing, SpilledSlices};
 use crate::checkpoint::{Key, Millis, SavedParameters, StateValue};
 use crate::error::Result;
@@ -181,6 +181,7 @@ pub(super) struct Slices<K, V> {
     expected_keys: usize,
     /// Slices that the current checkpoint still has to save.
     pub(super) saving: Option<PendingSliceSnapshot>,
+    pub(super) dropped: DroppedSlices,
     /// Windows that fired for some keys before the last restore.
     pub fired_windows: FiredWindows<K>,
     /// Slices in the backing store, used if they may exceed memory. Then the ring is empty.
@@ -199,6 +200,7 @@ impl<K, V> Default for Slices<K, V> {
             spare: Vec::new(),
             expected_keys: 0,
             saving: None,
+            dropped: DroppedSlices::default(),
             fired_windows: FiredWindows::default(),
             spilled: None,
         }
@@ -406,6 +408,7 @@ impl<K: Key, V: StateValue> Slices<K, V> {
         if let Some(saving) = &mut self.saving {
             saving.rescue(&mut slice)?;
         }
+        self.dropped.add(&mut slice)?;
         Ok(Some(slice.table))
     }
 }

@@ -5,9 +5,14 @@
 //! differ between subtasks, above all in processing time. After a restore, all begin with the
 //! smallest of these numbers. For the other subtasks' keys, they remember which windows have fired.
 
+mod logged;
+
+pub(super) use logged::DroppedSlices;
+
 use super::slices::{Slice, Slices};
 use super::spilled::{GroupsFired, SpilledSlices};
 use crate::checkpoint::codec::encode;
+use crate::checkpoint::log::LoggedState;
 use crate::checkpoint::stream::EntryStream;
 use crate::checkpoint::{
     CheckpointedState, Entries, EntryCodec, FoundEntries, IncrementalSnapshot, Key, KeyedSection,
@@ -303,7 +308,13 @@ impl<K: Key, V: StateValue> CheckpointedState for CheckpointedSlices<'_, K, V> {
 
                 // Only slices with keys of this subtask are created.
                 let (index, _) = self.slices.enter(number);
-                self.slices.entry(index, hash, key, || value)?;
+                let mut unused = Some(value);
+                let take = || unused.take().expect("it is taken once");
+                let entry = self.slices.entry(index, hash, key, take)?;
+                // A log may have had an older value.
+                if let Some(newer) = unused {
+                    *entry = newer;
+                }
 
                 loaded += 1;
                 if loaded % LOADED_AT_ONCE == 0 {
@@ -312,6 +323,14 @@ impl<K: Key, V: StateValue> CheckpointedState for CheckpointedSlices<'_, K, V> {
             }
         }
         Ok(())
+    }
+
+    fn logged(&mut self) -> Option<&mut dyn LoggedState> {
+        if self.slices.spilled.is_some() {
+            return None;
+        }
+        self.slices.forget_current();
+        Some(self)
     }
 
     fn spill(&mut self, open: &mut OpenBacking<'_>) -> Result {

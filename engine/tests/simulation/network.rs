@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tidegate_engine::build::BuildContext;
 use tidegate_engine::channel::{AnyBatch, Batch, EdgeId, Message, Outbox};
+use tidegate_engine::checkpoint::log::LogLimits;
 use tidegate_engine::checkpoint::{
     Barrier, Notice, Participant, RestoredJob, SubtaskRef, TaskStateSnapshot,
 };
@@ -170,6 +171,13 @@ impl Network {
         // Often state is saved in many turns, between which records change it.
         let mut dice = Dice(seed ^ 0x5AFE);
         let entries = (dice.roll(2) == 0).then(|| 1 + dice.roll(6));
+        let log_limits = (dice.roll(4) > 0).then(|| LogLimits {
+            min_state_bytes: dice.roll(30) as u64,
+            min_piece_bytes: dice.roll(30) as u64,
+            appends: dice.roll(4) > 0,
+            checkpoints_per_export: 1,
+            checkpoints_per_renewal: 1 + dice.roll(40) as u64,
+        });
         let build = |task: usize, me| {
             let woken = Arc::new(AtomicBool::new(true));
             let wake = woken.clone();
@@ -185,6 +193,7 @@ impl Network {
             let head = job.build(TaskId(task as u32), &mut context);
             let head = head.expect("the chain is built");
             let mut subtask = Subtask::new(head, slice, context.participant.clone());
+            subtask.set_log_limits(log_limits);
             subtask.open().expect("the chain opens");
             Actor {
                 subtask,

@@ -5,7 +5,8 @@
 //! and metadata take their time, are declined, or have an unknown outcome; checkpoints expire; subtasks
 //! and the whole process die; the job is stopped with a savepoint, drained, and always resumes with
 //! another parallelism. Messages to subtasks get lost or come twice, files that no metadata names are
-//! torn, state is saved in many turns, and some jobs count at least once. In the end, the
+//! torn, state is saved in many turns, logs of changes get torn ends and meet full disks,
+//! and some jobs count at least once. In the end, the
 //! output of the two-phase sinks must be that of a run without any of this. The invariants are those of `recovery`, here of the engine itself:
 //!
 //! - I1, I2, I3: the output is that of a run without crashes, record by record.

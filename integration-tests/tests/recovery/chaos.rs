@@ -159,7 +159,7 @@ impl Victim {
         command
             .args(&self.arguments)
             .args(["--output", &path("out"), "--checkpoint-dir", &path("checkpoints")])
-            .args(["--checkpoint-interval", "100", "--restore", "latest"])
+            .args(["--checkpoint-interval", "20", "--restore", "latest"])
             .args(["--parallelism", &parallelism.to_string()])
             // With so little memory, all state is in RocksDB.
             .args(["--state-backend", self.backend, "--state-memory", "1"])
@@ -281,6 +281,7 @@ fn the_output_is_that_of_a_run_without_kills() {
     let victims = [
         Victim::flights(),
         Victim::nexmark("q18").in_backend("rocksdb"),
+        Victim::nexmark("q18"),
         Victim::nexmark("q5").in_backend("rocksdb"),
         Victim::flights().in_backend("rocksdb"),
         Victim::nexmark("q5"),
@@ -290,8 +291,11 @@ fn the_output_is_that_of_a_run_without_kills() {
     while killed < kills {
         for (place, victim) in victims.iter().enumerate() {
             let left = kills.saturating_sub(killed);
-            let share =
-                left.min((kills / 5).max(2)).min(if place == 0 { left.div_ceil(2) } else { left });
+            let share = left.min((kills / victims.len() as u32).max(2)).min(if place == 0 {
+                left.div_ceil(2)
+            } else {
+                left
+            });
             killed += victim.round(share, &mut dice, &mut |line| println!("{line}"));
             rounds += 1;
         }

@@ -18,7 +18,8 @@ use tidegate::actors::checkpointing::{Checkpointing, Restore};
 use tidegate::connectors::{BlackHole, DeadLetters};
 use tidegate::engine::checkpoint::retention::{Retention, StorageRegistry, delete_orphans};
 use tidegate::engine::checkpoint::{
-    CheckpointSettings, CheckpointStorage, RestartStrategy, SavepointKind,
+    CheckpointSettings, CheckpointStorage, RestartStrategy, SavepointKind, latest_with,
+    load_verified,
 };
 use tidegate::engine::clock::Clock;
 use tidegate::engine::state::{RocksDbSettings, StateBackend};
@@ -195,7 +196,7 @@ fn assert_clean(folder: &Path, what: &str) {
     let left = storage.list("").expect("lists");
     let temporary = left.iter().find(|file| file.path.ends_with(".tmp"));
     assert!(temporary.is_none(), "{what}: {temporary:?}");
-    tidegate::engine::checkpoint::latest(&storage).expect("the last checkpoint is whole");
+    latest_with(&storage, &load_verified).expect("the last checkpoint is whole");
 }
 
 /// The most repetitions of a round in which the process, on a busy machine, ended before it reached the point.
@@ -270,7 +271,11 @@ fn a_process_that_dies_at_any_point_changes_nothing() {
     // Only a cluster has a ledger, into which checkpoints are entered.
     let local = failpoints::local().into_iter();
     let local = local.filter(|point| !point.ends_with("_enter"));
-    let memory = local.map(|point| (point, false));
+    // In memory, this state is too small for shared files and for a log.
+    let needs_files = |point: &str| {
+        point.starts_with("storage::") && (point.ends_with("_rename") || point.ends_with("_append"))
+    };
+    let memory = local.map(|point| (point.clone(), needs_files(&point)));
     let spilling = failpoints::spilling().into_iter().map(|point| (point, true));
     let points: Vec<_> = memory.chain(spilling).collect();
     assert!(points.len() > 60, "there are failpoints: {}", points.len());

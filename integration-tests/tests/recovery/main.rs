@@ -7,6 +7,7 @@ mod claims;
 mod failpoints;
 mod growth;
 mod larger_than_memory;
+mod logs;
 mod pipelined_regions;
 mod restarts;
 mod sink_files;

@@ -344,8 +344,8 @@ fn verify_checkpoint(found: &Found, into: &mut Vec<Verified>) -> Vec<UnknownType
     for file in &metadata.shared {
         let path = metadata.shared_path(folder, file);
         let location = storage.location(&path);
-        // Several checkpoints may refer to the same file.
-        if into.iter().any(|known| known.location == location) {
+        // Several checkpoints may refer to the same file, or to different lengths of a log.
+        if into.iter().any(|known| known.location == location && known.length == file.length) {
             continue;
         }
         into.push(Verified {

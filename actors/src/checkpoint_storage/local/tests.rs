@@ -39,7 +39,7 @@ fn a_folder_that_is_deleted_before_a_file_is_in_it_is_created_again() {
     let (_folder, storage) = storage();
     let temporary = storage.root().join("shared/a.tmp");
     // `store` has created the folder, and then a deletion has removed it.
-    let written = storage.write_temporary("shared/a", &temporary, &mut |put| put(b"tide"));
+    let written = storage.write_new("shared/a", &temporary, &mut |put| put(b"tide"));
     written.expect("writes");
     assert_eq!(fs::read(temporary).expect("reads"), b"tide");
 }

@@ -29,6 +29,10 @@ impl CheckpointRegistry for Remaining<'_> {
         Ok(recorded)
     }
 
+    fn newest(&self) -> Option<Recorded> {
+        self.registry.newest().filter(|newest| !self.doomed.contains(&newest.id))
+    }
+
     fn forget(&self, checkpoint: &Recorded) -> Result<(), CheckpointError> {
         self.registry.forget(checkpoint)
     }
@@ -67,6 +71,7 @@ impl Checkpointing {
     fn delete_subsumed(&self, retention: &Retention) -> Result<DeletedFiles, CheckpointError> {
         let _deleting = self.deletion_lock.lock();
         let recorded = self.registry.recorded()?;
+        recorded.last().map_or(Ok(()), |newest| self.check_logs(newest))?;
         let mut old = retention::subsumed(&recorded, retention, Clock::System.now());
 
         {

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::{Duration, Instant};
 use tidegate_engine::checkpoint::storage::{LARGEST_METADATA, METADATA, checkpoint_folder, join};
-use tidegate_engine::checkpoint::verification::{ExpectedFile, expected_files};
+use tidegate_engine::checkpoint::verification::{ExpectedFile, expected_files, parse_request};
 use tidegate_engine::checkpoint::{CheckpointError, CheckpointId, CheckpointMetadata};
 use tidegate_engine::sync::Mutex;
 
@@ -88,24 +88,27 @@ impl CheckpointExport {
         storage.read(&path, LARGEST_METADATA)
     }
 
-    /// Returns the files with these paths, in their order. Fails if one is not part of the checkpoint.
+    /// Returns the requested files in their order, each with the offset from which it is wanted. Fails if one is not part of the checkpoint.
     pub fn find_files(
         &self,
         id: CheckpointId,
-        paths: &[String],
-    ) -> Result<Vec<ExpectedFile>, CheckpointError> {
+        requests: &[String],
+    ) -> Result<Vec<(ExpectedFile, u64)>, CheckpointError> {
         let folder = checkpoint_folder(id);
         let metadata = CheckpointMetadata::decode(&folder, &self.read_metadata(id)?)?;
         let files = expected_files(&metadata, &folder);
         let files: BTreeMap<&str, &ExpectedFile> = files.iter().map(|f| (&*f.path, f)).collect();
 
         let mut seen = BTreeSet::new();
-        paths
+        requests
             .iter()
-            .map(|path| match files.get(path.as_str()) {
-                Some(file) if seen.insert(file.path.as_str()) => Ok((*file).clone()),
+            .map(|request| parse_request(request))
+            .map(|(path, offset)| match files.get(path) {
+                Some(file) if offset <= file.length && seen.insert(path) => {
+                    Ok(((*file).clone(), offset))
+                }
                 _ => Err(CheckpointError::BadPath {
-                    path: path.clone(),
+                    path: path.to_owned(),
                     reason: "it is not a file of this checkpoint, or is requested twice",
                 }),
             })

@@ -212,7 +212,12 @@ fn export(shards: &Shards, backlog: Option<Backlog>) -> Result<IncrementalSnapsh
         entries: shards.estimate(),
         files: Vec::new(),
     };
-    Ok(IncrementalSnapshot { index, manifest, local: Local(Some(Arc::new(links))) })
+    Ok(IncrementalSnapshot {
+        index,
+        manifest,
+        local: Local(Some(Arc::new(links))),
+        ..Default::default()
+    })
 }
 
 /// Adds the table files of a folder to `names`. Returns the manifest, after a line with its name.

@@ -41,6 +41,7 @@ const SETTINGS: &[(&str, &[&str], Form)] = &[
         &["execution.checkpointing.alignment-timeout"],
         Form::Time,
     ),
+    ("state.changelog.enabled", &["state.backend.changelog.enabled"], Form::Text),
     ("state.backend.type", &["state.backend"], Form::Text),
     ("state.backend.rocksdb.localdir", &[], Form::Folder),
 ];

@@ -36,7 +36,7 @@ fn data() -> impl Strategy<Value = StateData> {
             files,
         },
         manifest,
-        local: Local::default(),
+        ..IncrementalSnapshot::default()
     });
     prop_oneof![
         files.prop_map(StateData::Files),

@@ -2,9 +2,12 @@
 
 use super::RestoredOperator;
 use crate::checkpoint::error::{CheckpointError, older};
+use crate::checkpoint::incremental::IncrementalSnapshot;
+use crate::checkpoint::log::{GroupChanges, LogManifest, replay};
 use crate::checkpoint::progress;
 use crate::checkpoint::sections::SectionReader;
 use crate::checkpoint::snapshot::KeyGroupSnapshot;
+use crate::checkpoint::storage::CheckpointStorage;
 use crate::checkpoint::stream::StoredGroup;
 use crate::error::{Error, Result};
 
@@ -59,12 +62,10 @@ impl RestoredOperator<'_> {
         groups: &[RestoredGroup<'_>],
         visit: &mut dyn FnMut(u32, &[u8]) -> Result,
     ) -> Result {
-        let origin =
-            self.origin.ok_or_else(|| Error::internal("restored state without its storage"))?;
         let stored = groups.iter().filter_map(RestoredGroup::stored);
         let sections: Vec<_> = stored.clone().map(|group| group.index.section).collect();
 
-        let mut reader = SectionReader::new(&*origin.storage, path, &sections);
+        let mut reader = SectionReader::new(self.storage()?, path, &sections);
         for group in stored {
             let bytes = reader.next().map_err(|error| self.unreadable(error))?;
             let bytes = bytes.unwrap_or_default();
@@ -72,6 +73,36 @@ impl RestoredOperator<'_> {
             visit(group.index.group, bytes)?;
         }
         Ok(())
+    }
+
+    /// Calls `visit` with the changes in a log that may concern this subtask, oldest first.
+    pub(crate) fn read_log(
+        &self,
+        log: &IncrementalSnapshot,
+        visit: &mut dyn FnMut(GroupChanges<'_>) -> Result,
+    ) -> Result {
+        let manifest = LogManifest::of(log)?;
+        let unreadable = |error| self.unreadable(error);
+
+        replay(self.storage()?, &log.index, &self.groups_to_read(), &unreadable, &mut |changes| {
+            visit(GroupChanges { entries: &manifest.bring_up_to_date(changes.entries)?, ..changes })
+        })
+    }
+
+    /// Estimates the entries of a logged state in the key groups that this subtask reads.
+    pub(crate) fn entries_in_log(&self, log: &IncrementalSnapshot) -> u64 {
+        let (first, last) = log.index.groups.unwrap_or_default();
+        let wanted = self.groups_to_read().filter(|group| (first..=last).contains(group)).count();
+
+        // The bytes keep a wrong index from exhausting the memory.
+        let entries = log.index.entries.min(log.index.bytes());
+        entries.div_ceil(u64::from(last.abs_diff(first)) + 1) * wanted as u64
+    }
+
+    fn storage(&self) -> Result<&dyn CheckpointStorage> {
+        let origin =
+            self.origin.ok_or_else(|| Error::internal("restored state without its storage"))?;
+        Ok(&*origin.storage)
     }
 
     fn unreadable(&self, error: CheckpointError) -> Error {

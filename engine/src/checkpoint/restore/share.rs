@@ -92,6 +92,9 @@ impl Needs<'_> {
                 StateData::Groups(needed.cloned().collect())
             }
             StateData::Stored(stored) => StateData::Stored(stored.within(self.groups)),
+            StateData::Files(log) if log.index.is_only_log() && !log.index.has_any(self.groups) => {
+                StateData::Groups(Vec::new())
+            }
             StateData::Files(files)
                 if state.kind == StateKind::Keyed && !files.index.has_any(self.groups) =>
             {

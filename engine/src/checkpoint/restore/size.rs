@@ -1,6 +1,7 @@
 //! Estimates the memory that restored state needs once it is decoded.
 
 use super::RestoredJob;
+use crate::checkpoint::log::LogManifest;
 use crate::checkpoint::snapshot::{OperatorSnapshot, StateData};
 
 /// Bytes in memory for each encoded one: numbers are encoded with few bytes, and tables are up to half empty.
@@ -29,9 +30,17 @@ fn estimate_state(data: &StateData) -> u64 {
         StateData::Stored(stored) => {
             stored.groups().map(|group| group.index.entries).fold(0, u64::saturating_add)
         }
+        StateData::Files(log) if log.index.is_only_log() => {
+            // A manifest that can't be read fails the load.
+            let live_bytes = LogManifest::of(log).unwrap_or_default().live_bytes;
+            return in_memory(log.index.entries, live_bytes);
+        }
         StateData::Elements(_) | StateData::Files(_) | StateData::Streamed(_) => return 0,
     };
+    in_memory(entries, data.bytes())
+}
 
-    let contents = data.bytes().saturating_mul(BYTES_PER_BYTE);
+fn in_memory(entries: u64, encoded_bytes: u64) -> u64 {
+    let contents = encoded_bytes.saturating_mul(BYTES_PER_BYTE);
     contents.saturating_add(entries.saturating_mul(BYTES_PER_ENTRY))
 }

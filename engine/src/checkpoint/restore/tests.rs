@@ -34,7 +34,7 @@ fn saved(me: u32, parallelism: u32, max_parallelism: u32) -> OperatorSnapshot {
             files: Vec::new(),
         },
         manifest: me.to_le_bytes().to_vec(),
-        local: Default::default(),
+        ..IncrementalSnapshot::default()
     };
     let elements = || vec![vec![me as u8, 0], vec![me as u8, 1]];
     OperatorSnapshot {

@@ -5,7 +5,7 @@ use crate::checkpoint::base::BaseCheckpoint;
 use crate::checkpoint::error::CheckpointError;
 use crate::checkpoint::metadata::CheckpointMetadata;
 use crate::checkpoint::storage::{
-    CheckpointStorage, METADATA, checkpoints, join, publish_to, read_metadata,
+    ABORTED, CheckpointStorage, METADATA, checkpoints, join, publish_to, read_metadata,
 };
 use crate::sync::Mutex;
 use crate::time::Timestamp;
@@ -57,6 +57,11 @@ pub trait CheckpointRegistry: Send + Sync {
 
     /// Returns all recorded checkpoints, oldest first. Savepoints may be left out: they share no files.
     fn recorded(&self) -> Result<Vec<Recorded>, CheckpointError>;
+
+    /// Returns the newest recorded checkpoint, if that is much cheaper than [`CheckpointRegistry::recorded`].
+    fn newest(&self) -> Option<Recorded> {
+        None
+    }
 
     /// Removes a checkpoint from the registry durably. Its files may be deleted afterwards.
     fn forget(&self, checkpoint: &Recorded) -> Result<(), CheckpointError>;
@@ -111,6 +116,18 @@ impl CheckpointRegistry for StorageRegistry {
         known.retain(|_, recorded| Some(recorded.id) > newest);
         known.extend(all.iter().map(|recorded| (recorded.folder.clone(), recorded.clone())));
         Ok(all)
+    }
+
+    fn newest(&self) -> Option<Recorded> {
+        let newest = {
+            let known = self.known.lock();
+            let ours = known.values().filter(|known| known.kind == BarrierKind::Checkpoint);
+            ours.max_by_key(|known| known.id)?.clone()
+        };
+
+        let stored = self.storage.list(&newest.folder).ok()?;
+        let has = |name| stored.iter().any(|file| file.path.ends_with(name));
+        (has(METADATA) && !has(ABORTED)).then_some(newest)
     }
 
     fn forget(&self, checkpoint: &Recorded) -> Result<(), CheckpointError> {

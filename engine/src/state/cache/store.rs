@@ -6,6 +6,7 @@
 use super::slots::{KeyLayout, split_group};
 use crate::checkpoint::backing_store::{BackingStore, Export, MemoryReservation, Scan, WriteBatch};
 use crate::checkpoint::codec::{decode, encode_into};
+use crate::checkpoint::log::{StoreLog, import_with_log, scan_with_log};
 use crate::checkpoint::stream::{ENTRIES, EntryStream};
 use crate::checkpoint::{IncrementalSnapshot, Key, KeyedSection, RestoredFiles, StateValue};
 use crate::error::Result;
@@ -94,6 +95,8 @@ pub(crate) struct WriteBackStore {
     /// The number of barriers so far, plus 1. Slots use 0 for "clean".
     pub epoch: u32,
     snapshot: Snapshot,
+    /// The writes since the latest export, if checkpoints are too frequent to export each time.
+    log: Option<StoreLog>,
     /// The next write batch.
     pub changes: WriteBatch,
     /// Deletions that must wait until the snapshot allows them.
@@ -124,6 +127,7 @@ impl WriteBackStore {
             max_parallelism,
             epoch: 1,
             snapshot: Snapshot::None,
+            log: None,
             changes: WriteBatch::default(),
             later: WriteBatch::default(),
             key_bytes: Vec::new(),
@@ -204,6 +208,11 @@ impl WriteBackStore {
     pub fn write_changes(&mut self) -> Result {
         if !self.changes.is_empty() {
             self.backing.write(&self.changes)?;
+            if let Some(log) = &mut self.log
+                && !log.record(&self.changes)?
+            {
+                self.log = None;
+            }
             self.changes.clear();
         }
         Ok(())
@@ -266,7 +275,8 @@ impl WriteBackStore {
 
     /// Starts a snapshot. Changes from now on belong to the next epoch.
     pub fn start_snapshot(&mut self) {
-        self.epoch += 1;
+        // At short intervals, the numbers run out within years.
+        self.epoch = self.epoch.checked_add(1).unwrap_or(1);
         self.snapshot = Snapshot::Flush;
     }
 
@@ -280,7 +290,7 @@ impl WriteBackStore {
     }
 
     /// Continues a snapshot whose changes from before the barrier are all in the write batch. Returns `true` if nothing
-    /// is left to do, because the section reads the entries as a stream through `transform`.
+    /// is left to do, because the section has a log, or reads the entries as a stream through `transform`.
     pub fn finish_flush(
         &mut self,
         into: &mut KeyedSection,
@@ -288,11 +298,18 @@ impl WriteBackStore {
     ) -> Result<bool> {
         self.write_changes()?;
 
+        if into.shares_files() && self.continue_log(into)? {
+            self.snapshot = Snapshot::None;
+            self.release();
+            return Ok(true);
+        }
+
         let export = if into.shares_files() { self.backing.export()? } else { None };
         if let Some(export) = export {
             if export.allows_writes() {
                 self.release();
             }
+            self.log = into.export_schedule.map(|next| StoreLog::begin(next, self.max_parallelism));
             self.snapshot = Snapshot::Export(export);
             return Ok(false);
         }
@@ -309,6 +326,21 @@ impl WriteBackStore {
         // The scan doesn't see later writes, so delayed deletions may go to the store now.
         self.release();
         Ok(streams)
+    }
+
+    /// Saves the state as its latest export and the writes since then. Returns `false` if a new export is due.
+    fn continue_log(&mut self, into: &mut KeyedSection) -> Result<bool> {
+        let Some((mut log, schedule)) = self.log.take().zip(into.export_schedule) else {
+            return Ok(false);
+        };
+        let Some(mut files) = log.snapshot(schedule)? else {
+            return Ok(false);
+        };
+
+        files.index.entries = self.backing.estimate();
+        into.put_files(files);
+        self.log = Some(log);
+        Ok(true)
     }
 
     /// Continues a snapshot after its flush, by about `budget` entries. They go through `transform`. Returns `true`
@@ -332,6 +364,9 @@ impl WriteBackStore {
                 None => into.wait(true),
             },
             Snapshot::Exported(files) => {
+                if let Some(log) = &mut self.log {
+                    log.set_export(files);
+                }
                 into.put_files(std::mem::take(&mut **files));
                 self.snapshot = Snapshot::None;
                 return Ok(true);
@@ -386,13 +421,13 @@ impl WriteBackStore {
         image: &IncrementalSnapshot,
         transform: Box<dyn Transform>,
     ) -> Result<Box<dyn EntryStream>> {
-        let scan = self.backing.scan_files(files, image)?;
+        let scan = scan_with_log(&mut *self.backing, files, image)?;
         Ok(Box::new(ScanStream { scan, transform }))
     }
 
     /// Restores the entries from a checkpoint's files.
     pub fn import(&mut self, files: &RestoredFiles<'_>) -> Result {
-        self.backing.import(files)
+        import_with_log(&mut *self.backing, files)
     }
 
     /// Prepares the store for reads of imported entries; see [`BackingStore::warm_up`].

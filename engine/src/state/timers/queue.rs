@@ -4,6 +4,7 @@ use super::spilled::SpilledTimers;
 use super::{Timer, Timers};
 use crate::checkpoint::backing_store::AccessPattern;
 use crate::checkpoint::codec::decode;
+use crate::checkpoint::log::LoggedState;
 use crate::checkpoint::stream::EntryStream;
 use crate::checkpoint::{
     CheckpointedState, Entries, EntryCodec, IncrementalSnapshot, Key, KeyedSection, Layout,
@@ -162,6 +163,20 @@ impl<K: Key> CheckpointedState for TimerQueue<K> {
             loaded += 1;
             if loaded % LOADED_AT_ONCE == 0 {
                 spilled.enforce_memory_limit()?;
+            }
+        }
+        Ok(())
+    }
+
+    fn logged(&mut self) -> Option<&mut dyn LoggedState> {
+        if self.spills() { None } else { Some(&mut self.memory) }
+    }
+
+    fn unload(&mut self, removed: &mut Entries<'_>) -> Result {
+        while let Some((at, _, key)) = removed.take_next::<(Timestamp, u64, K)>()? {
+            let hash = key_hash(&key);
+            if removed.owns(hash) {
+                self.delete(at, hash, &key)?;
             }
         }
         Ok(())

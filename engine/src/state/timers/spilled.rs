@@ -43,12 +43,17 @@ struct TimerEntry {
     stored: bool,
 }
 
+/// The most fired timers that are deleted one by one. A range for each key group would hardly be fewer, and slows down reads.
+const MAX_SINGLE_DELETIONS: usize = if cfg!(test) { 2 } else { 1024 };
+
 /// Timers that have fired and are still in the store. Between the first and the last one, it has no other timers.
 struct FiredTimers {
     first: EncodedTimer,
     last: EncodedTimer,
     groups: GroupSet,
     count: usize,
+    /// The first [`MAX_SINGLE_DELETIONS`] of them.
+    earliest: Vec<EncodedTimer>,
 }
 
 /// The timers of one time domain; see the module.
@@ -244,10 +249,15 @@ impl SpilledTimers {
             last: timer.clone(),
             groups: GroupSet::default(),
             count: 0,
+            earliest: Vec::new(),
         });
 
         fired.groups.insert(timer.group());
         fired.count += 1;
+        if fired.count <= MAX_SINGLE_DELETIONS {
+            fired.earliest.push(timer.clone());
+        }
+
         // Stored timers fire in order: an earlier one is only written after `write_deletions`.
         debug_assert!(timer >= fired.last);
         fired.last = timer;
@@ -262,6 +272,16 @@ impl SpilledTimers {
         let Some(fired) = self.fired.take() else {
             return Ok(());
         };
+        if fired.count <= MAX_SINGLE_DELETIONS {
+            for timer in fired.earliest {
+                self.store.changes.delete(|bytes| {
+                    timer.append_stored(bytes);
+                    Ok(())
+                })?;
+            }
+            return self.store.write_changes();
+        }
+
         let end = fired.last.successor();
         for group in fired.groups.iter() {
             let (from, until) = (fired.first.bound_in(group), end.bound_in(group));

@@ -12,8 +12,9 @@ use std::time::Duration;
 use tidegate_engine::channel::EdgeId;
 use tidegate_engine::checkpoint::storage::{checkpoint_folder, join, savepoint_folder};
 use tidegate_engine::checkpoint::{
-    self, Action, BarrierKind, CheckpointId, CheckpointStorage, Coordinator, Event, Loaded, Notice,
-    Publication, RequestId, RestoredJob, SavepointKind, SubtaskFile, SubtaskRef, TaskStateSnapshot,
+    self, Action, BarrierKind, CheckpointId, CheckpointStorage, Coordinator, Event, FilesOrigin,
+    Loaded, Notice, Publication, RequestId, RestoredJob, SavepointKind, SubtaskFile, SubtaskRef,
+    TaskStateSnapshot,
 };
 use tidegate_engine::clock::Clock;
 use tidegate_engine::graph::OperatorId;
@@ -47,7 +48,7 @@ pub struct World {
     dice: Dice,
     clock: Clock,
     around: Surroundings,
-    pub(super) storage: MemoryStorage,
+    pub(super) storage: Arc<MemoryStorage>,
     pub(super) attempt: Option<Attempt>,
     next_id: CheckpointId,
     /// The newest that is complete, and whether the job has nothing left to do behind it.
@@ -89,7 +90,7 @@ impl World {
             dice,
             clock: Clock::manual(Timestamp(0)),
             around: Surroundings::default(),
-            storage: MemoryStorage::default(),
+            storage: Arc::default(),
             attempt: None,
             next_id: CheckpointId(1),
             newest: None,
@@ -194,7 +195,7 @@ impl World {
             self.attempt = None;
             self.tear();
             // A new process knows only what is there.
-            let listed = checkpoint::storage::checkpoints(&self.storage).expect("lists");
+            let listed = checkpoint::storage::checkpoints(&*self.storage).expect("lists");
             let greatest = listed.iter().map(|l| l.id).max();
             self.next_id = greatest.unwrap_or_default().next();
             let kept = listed.iter().filter(|l| l.complete);
@@ -294,10 +295,15 @@ impl World {
 
     fn restore(&mut self, sinks: &[String]) -> Option<RestoredJob> {
         let (newest, _) = self.newest?;
-        let Loaded { job, .. } = checkpoint::latest(&self.storage).expect("it is whole");
+        let Loaded { job, metadata, .. } = checkpoint::latest(&*self.storage).expect("it is whole");
         assert_eq!(job.id, newest, "I6: the newest checkpoint is restored");
         self.cover(&job, sinks);
         self.count("restored attempts");
+        if !metadata.shared.is_empty() {
+            self.count("restores from logs");
+        }
+
+        let job = job.with_files(FilesOrigin { storage: self.storage.clone(), is_same_job: true });
         // Every other time by the same program, which takes keys to be in the groups in which they were.
         Some(job.of_same_program(newest.0 % 2 == 0))
     }
@@ -431,7 +437,7 @@ impl World {
                 let id = barrier.id;
                 let folder = match barrier.kind {
                     BarrierKind::Checkpoint => checkpoint_folder(id),
-                    _ => savepoint_folder(&self.storage, id),
+                    _ => savepoint_folder(&*self.storage, id),
                 };
                 attempt.folders.insert(id, folder);
                 self.send_all(Control::Trigger(barrier));
@@ -447,14 +453,7 @@ impl World {
                 }
                 self.count("aborts");
             }
-            Action::Subsumed(ids) => {
-                for id in ids {
-                    let files = self.storage.list(&checkpoint_folder(id)).expect("lists");
-                    for file in files {
-                        self.storage.delete(&file.path).expect("it can be deleted");
-                    }
-                }
-            }
+            Action::Subsumed(ids) => self.delete_subsumed(&ids),
             Action::EndInput => self.send_all(Control::EndInput),
             Action::ReplySavepoint { .. } => {}
             Action::FailJob(_) => {

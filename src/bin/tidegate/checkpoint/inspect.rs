@@ -122,7 +122,9 @@ fn states(metadata: &CheckpointMetadata) -> Table {
 /// Returns the number of entries. RocksDB only estimates it, because its files also have replaced and deleted ones.
 fn entries(indexes: &[&StateIndex]) -> String {
     let count = sum(indexes, DataIndex::entries);
-    let is_estimate = indexes.iter().any(|state| matches!(state.data, DataIndex::Files { .. }));
+    let is_estimate = indexes
+        .iter()
+        .any(|state| matches!(&state.data, DataIndex::Files { index, .. } if !index.is_only_log()));
     if is_estimate { format!("about {count}") } else { count.to_string() }
 }
 

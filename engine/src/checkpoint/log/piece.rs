@@ -1,0 +1,193 @@
+//! A piece of a log: the changes of one state that one checkpoint has saved, sorted by key group.
+//!
+//! ```text
+//! length of the index    4 bytes
+//! checksum               8 bytes, of the file's path, the piece's offset and the index
+//! index                  a PieceGroup for each key group that has changed
+//! for each of those      its removed keys, and then its entries
+//! ```
+//!
+//! Numbers are little-endian. Pieces follow each other without gaps. An intact piece in the wrong place has a wrong checksum.
+
+use crate::checkpoint::checksum::Checksum;
+use crate::checkpoint::chunked_buffer::ChunkedBuffer;
+use crate::checkpoint::codec::encode;
+use crate::checkpoint::keyed::{EncodedEntries, KeyedSection};
+use crate::checkpoint::progress;
+use crate::error::Result;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+pub(super) const HEADER_BYTES: u64 = 12;
+
+/// One key group in the index of a piece.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct PieceGroup {
+    pub group: u32,
+    pub removed_bytes: u64,
+    pub entry_bytes: u64,
+    pub checksum: Checksum,
+}
+
+pub(super) fn index_checksum(path: &str, offset: u64, index: &[u8]) -> Checksum {
+    Checksum::of(&[path.as_bytes(), &offset.to_le_bytes(), index].concat())
+}
+
+/// An amount of a log. A removed key counts as an entry.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Amount {
+    pub entries: u64,
+    pub bytes: u64,
+}
+
+impl std::ops::Add for Amount {
+    type Output = Amount;
+
+    fn add(self, other: Amount) -> Amount {
+        Amount { entries: self.entries + other.entries, bytes: self.bytes + other.bytes }
+    }
+}
+
+/// Collects the content of a piece, step by step.
+#[derive(Debug)]
+pub struct PieceBuilder {
+    removed: KeyedSection,
+    entries: KeyedSection,
+    pub(super) amount: Amount,
+    /// The amount up to which the sweep fills the piece; `None` until all changes are in it.
+    pub(super) quota: Option<Amount>,
+    /// The entries that the present step may still visit.
+    pub(super) budget: usize,
+}
+
+impl PieceBuilder {
+    /// Starts a piece with the entries of a section.
+    pub(super) fn new(entries: KeyedSection) -> Self {
+        let amount = Amount { entries: entries.entries(), bytes: entries.bytes() as u64 };
+        PieceBuilder { removed: entries.fresh(), entries, amount, quota: None, budget: 0 }
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        let Amount { entries, bytes } = self.amount;
+        self.quota.is_some_and(|quota| entries >= quota.entries && bytes >= quota.bytes)
+    }
+
+    /// Counts the visit of one entry. Returns `false` if the step must end before it.
+    pub(crate) fn spend_budget(&mut self) -> bool {
+        if self.budget == 0 || self.is_full() {
+            return false;
+        }
+        self.budget -= 1;
+        true
+    }
+
+    /// Adds an entry whose key has this hash. `encode` appends its bytes.
+    pub(crate) fn put(&mut self, hash: u64, encode: &dyn Fn(&mut Vec<u8>) -> Result) -> Result {
+        self.entries.put_with(hash, |bytes| {
+            let before = bytes.len();
+            encode(bytes)?;
+            self.amount = self.amount + Amount { entries: 1, bytes: (bytes.len() - before) as u64 };
+            Ok(())
+        })
+    }
+
+    /// Adds entries that were encoded before.
+    pub(crate) fn extend(&mut self, entries: &EncodedEntries) {
+        self.count(entries);
+        self.entries.extend(entries);
+    }
+
+    /// Adds removed keys. A restore removes them before it loads the entries of the same piece.
+    pub(crate) fn extend_removed(&mut self, keys: &EncodedEntries) {
+        self.count(keys);
+        self.removed.extend(keys);
+    }
+
+    fn count(&mut self, entries: &EncodedEntries) {
+        for (_, entry) in entries.iter() {
+            self.amount = self.amount + Amount { entries: 1, bytes: entry.len() as u64 };
+        }
+    }
+
+    /// Puts the entries that `fill` adds into a window's slice.
+    pub(crate) fn in_slice<R>(
+        &mut self,
+        number: i64,
+        fill: impl FnOnce(&mut Self) -> Result<R>,
+    ) -> Result<R> {
+        let others = std::mem::replace(&mut self.entries, self.removed.fresh());
+        let result = fill(self)?;
+        let slice = std::mem::replace(&mut self.entries, others);
+
+        // The first window that has not fired moves on with each checkpoint, so the manifest has it instead.
+        self.entries.append_section(&(number, 0i64), slice)?;
+        Ok(result)
+    }
+
+    pub(super) fn finish(self) -> Result<PieceContent> {
+        let mut groups = BTreeMap::<u32, GroupContent>::new();
+        for removed in self.removed.into_groups()? {
+            groups.entry(removed.group).or_default().removed = removed.bytes;
+        }
+        for entries in self.entries.into_groups()? {
+            groups.entry(entries.group).or_default().entries = entries.bytes;
+        }
+        Ok(PieceContent { header: Vec::new(), groups })
+    }
+}
+
+#[derive(Default)]
+struct GroupContent {
+    removed: ChunkedBuffer,
+    entries: ChunkedBuffer,
+}
+
+impl GroupContent {
+    fn chunks(&self) -> impl Iterator<Item = &[u8]> {
+        self.removed.iter().chain(self.entries.iter())
+    }
+
+    fn index(&self, group: u32) -> PieceGroup {
+        let mut hash = Checksum::begin();
+        self.chunks().for_each(|chunk| hash.update(chunk));
+        progress::step_done();
+
+        PieceGroup {
+            group,
+            removed_bytes: self.removed.len() as u64,
+            entry_bytes: self.entries.len() as u64,
+            checksum: Checksum::end(&hash),
+        }
+    }
+}
+
+/// The bytes of a piece, until they are stored.
+#[derive(Default)]
+pub(super) struct PieceContent {
+    /// Everything before the key groups; empty until the piece has its place.
+    header: Vec<u8>,
+    groups: BTreeMap<u32, GroupContent>,
+}
+
+impl PieceContent {
+    /// Returns the first and the last key group; `None` for an empty piece.
+    pub fn group_span(&self) -> Option<(u32, u32)> {
+        Some((*self.groups.first_key_value()?.0, *self.groups.last_key_value()?.0))
+    }
+
+    /// Adds the header for a piece at this offset of this file.
+    pub fn add_header(&mut self, path: &str, offset: u64) {
+        let index: Vec<_> =
+            self.groups.iter().map(|(group, content)| content.index(*group)).collect();
+        let index = encode(&index).expect("it has only numbers");
+
+        self.header.extend((index.len() as u32).to_le_bytes());
+        self.header.extend(index_checksum(path, offset, &index).0.to_le_bytes());
+        self.header.extend(index);
+    }
+
+    pub fn chunks(&self) -> impl Iterator<Item = &[u8]> {
+        let groups = self.groups.values().flat_map(GroupContent::chunks);
+        [self.header.as_slice()].into_iter().chain(groups)
+    }
+}
