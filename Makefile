@@ -86,10 +86,10 @@ check: setup ## After an edit: format, house rules, clippy, and the unit tests o
 test: $(if $(CHANGED)$(SUITE)$(TEST),setup,setup-test) ## Unit tests, whole jobs, kills, Kafka, PostgreSQL, S3, clusters; or only CHANGED=1, SUITE=name, TEST=name
 	@$(LOOP) test
 
-test-slow: setup ## The rest of CI: lints, docs, packages, the public API, regions, browser, registry, lakes, changes, SQL, Docker and Kubernetes, limits of time
+test-slow: setup ## The rest of CI: lints, docs, the public API, regions, browser, registry, lakes, changes, SQL, Docker and Kubernetes, limits of time
 	@$(LOOP) test-slow
 
-test-long: setup ## All suites with more records and seeds, also those for which CI has no time, and the examples in the docs
+test-long: setup ## All suites with more records and seeds, also those for which CI has no time, the packages, and the examples in the docs
 	@$(LOOP) test-long
 
 ##@ Parts of the checks
@@ -233,8 +233,8 @@ bench-real: setup ## Compare jobs on Kafka topics and files with Flink, DuckDB a
 	@.ci/bench/real $(OPTIONS)
 
 bench-latency: setup ## Measure the age of results in Kafka, checkpoints every 20 ms and writes to RocksDB; OPTIONS=--help lists the choices
-	cargo build $(FAST) --exclude engine-docs --example kafka_bench --example state_figures
-	broker=$$(.ci/kafka start) && $(CARGO_TARGET_DIR)/release/examples/kafka_bench latency --bootstrap "$$broker" $(OPTIONS)
+	cargo build --release --features kafka,rocksdb --example kafka_bench --example state_figures
+	.ci/bench/latency $(CARGO_TARGET_DIR)/release/examples/kafka_bench $(OPTIONS)
 	$(CARGO_TARGET_DIR)/release/examples/state_figures 10000000 spilled
 
 bench-flink: setup ## Compare with Apache Flink on this machine, and print the rows of the table in docs/benchmarks.md

@@ -5,57 +5,103 @@
 
 mod disk;
 mod driver;
+mod dwell;
+mod flink;
 mod relays;
+mod values;
 
 use super::quantiles::Quantiles;
 use super::table::{Score, Table, Target};
 use super::{Bench, INPUT, OUTPUT};
 use anyhow::Result;
-use driver::{RATE, drive};
-use relays::{BareRelay, CHECKPOINT_INTERVAL, JobRelay};
+use clap::ValueEnum;
+use driver::drive;
+use flink::FlinkRelay;
+use relays::{BareRelay, CHECKPOINT_INTERVAL, JobRelay, Restores};
+use values::Setup;
 
-const WIDEST_NAME: &str = "exactly once, 20000000 keys, parallelism 2";
+/// The heading of the first column, as wide as its longest cell.
+const WHAT: &str = "what                                    ";
+
+const INSIDE_MEDIAN_MS: Target = Target::Below(0.5);
 
 /// The goals of jobs that write exactly once.
 const MEDIAN_MS: Target = Target::Below(40.0);
 const P99_MS: Target = Target::Below(100.0);
 const ACKNOWLEDGED_P99_MS: Target = Target::Below(10.0);
 const WRITTEN_MEGABYTES_PER_SECOND: Target = Target::Below(10.0);
+const RESTORE_RATIO: Target = Target::Below(3.0);
+
+/// The time at the start of each run that is not measured. Flink needs more to compile its code, and so does the broker for
+/// its first transactions.
+const WARM_UP_SECONDS: u64 = 5;
+const JVM_WARM_UP_SECONDS: u64 = 60;
+
+/// A group of rows.
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Relay {
+    AtLeastOnce,
+    BareTransactions,
+    Memory,
+    Rocksdb,
+    Flink,
+}
 
 /// The costs of one job's checkpoints.
 struct Checkpoints {
     name: String,
     acknowledged: Option<Quantiles>,
     megabytes_per_second: f64,
+    restores: Restores,
 }
 
 /// Prints the tables.
 pub fn run(bench: &Bench, score: &mut Score) -> Result<()> {
+    let options = &bench.options;
+    let measures = |relay| options.relays.is_empty() || options.relays.contains(&relay);
+    if measures(Relay::AtLeastOnce) {
+        at_least_once(bench, score)?;
+    }
+
     let about = format!(
-        "Latency from producer to consumer in ms, at {RATE} records per second over {} s. At least once with the presets for \
-         low latency; exactly once with a checkpoint every {CHECKPOINT_INTERVAL:?}, and about 100 bytes of state for each key.",
-        bench.options.seconds
+        "Exactly once, from producer to consumer in ms. Tidegate takes a checkpoint every {CHECKPOINT_INTERVAL:?}. A key has \
+         about 100 bytes of state, and each record sets a timer."
     );
-    let what = format!("{:<1$}", "what", WIDEST_NAME.len());
-    let table = Table::begin(&about, [&what, "p50", "p99", "max", "p50 < 40", "p99 < 100"]);
-    at_least_once(bench, &table)?;
+    let table = Table::begin(&about, [WHAT, "p50", "p99", "max", "p50 < 40", "p99 < 100"]);
+    if measures(Relay::BareTransactions) {
+        empty_topics(bench)?;
+        let relay = BareRelay::with_transactions(bench)?;
+        let found = drive(bench, OUTPUT, JVM_WARM_UP_SECONDS)?;
+        add_row(&table, "a bare loop with transactions", found, Default::default());
+        relay.stop()?;
+    }
 
     let mut checkpoints = Vec::new();
-    for keys in &bench.options.keys {
-        for parallelism in [1, 2] {
-            checkpoints.push(exactly_once(bench, *keys, parallelism, &table, score)?);
+    for &keys in &options.keys {
+        for (relay, parallelism) in [(Relay::Memory, 1), (Relay::Memory, 2), (Relay::Rocksdb, 1)] {
+            if measures(relay) && (relay != Relay::Rocksdb || cfg!(feature = "rocksdb")) {
+                let setup = Setup { keys, parallelism, spills: relay == Relay::Rocksdb };
+                checkpoints.push(exactly_once(bench, setup, &table, score)?);
+            }
+        }
+        if let Some(classpath) = options.flink_classpath.as_ref().filter(|_| measures(Relay::Flink))
+        {
+            on_flink(bench, classpath, keys, &table)?;
         }
     }
-    print_checkpoints(&what, &checkpoints, score)
+
+    print_checkpoints(&checkpoints, score)?;
+    print_restores(&checkpoints, score);
+    Ok(())
 }
 
-fn milliseconds(number: f64) -> String {
+fn rounded(number: f64) -> String {
     format!("{number:.2}")
 }
 
-fn add_row(table: &Table<6>, name: &str, found: Quantiles, [of_median, of_p99]: [String; 2]) {
-    let [p50, p99, max] = [found.p50, found.p99, found.max].map(milliseconds);
-    table.row([name.to_owned(), p50, p99, max, of_median, of_p99]);
+fn add_row(table: &Table<6>, name: &str, found: Quantiles, [fifth, sixth]: [String; 2]) {
+    let [p50, p99, max] = [found.p50, found.p99, found.max].map(rounded);
+    table.row([name.to_owned(), p50, p99, max, fifth, sixth]);
 }
 
 fn empty_topics(bench: &Bench) -> Result<()> {
@@ -63,52 +109,85 @@ fn empty_topics(bench: &Bench) -> Result<()> {
     bench.fresh(OUTPUT)
 }
 
-fn at_least_once(bench: &Bench, table: &Table<6>) -> Result<()> {
-    let add = |name: &str, found| add_row(table, name, found, Default::default());
+fn at_least_once(bench: &Bench, score: &mut Score) -> Result<()> {
+    let about = format!(
+        "At least once with the presets for low latency, at {} records per second over {} s. Milliseconds from producer to \
+         consumer, and from socket to socket inside the relay.",
+        bench.options.rate, bench.options.seconds
+    );
+    let table = Table::begin(&about, [WHAT, "p50", "p99", "max", "inside, p50", "< 0.5"]);
+    let mut measure = |name: &str, topic, goal: Option<Target>| -> Result<()> {
+        let found = drive(bench, topic, WARM_UP_SECONDS)?;
+        let inside = dwell::take_times().map(|inside| inside.p50);
+        let mark = inside.zip(goal).map(|(inside, goal)| score.judge(inside, goal));
+        add_row(&table, name, found, [inside.map(rounded), mark].map(Option::unwrap_or_default));
+        Ok(())
+    };
 
     empty_topics(bench)?;
-    add("no job, one topic", drive(bench, INPUT)?);
+    measure("no job, one topic", INPUT, None)?;
 
     empty_topics(bench)?;
     let relay = BareRelay::start(bench)?;
-    add("a bare loop between two topics", drive(bench, OUTPUT)?);
+    measure("a bare loop between two topics", OUTPUT, None)?;
     relay.stop()?;
 
-    for (name, parallelism) in [("at least once", 1), ("at least once, key_by, parallelism 2", 2)] {
+    for (name, parallelism, goal) in
+        [("a job", 1, Some(INSIDE_MEDIAN_MS)), ("a job with key_by, parallelism 2", 2, None)]
+    {
         empty_topics(bench)?;
         let _job = JobRelay::at_least_once(bench, parallelism)?;
-        add(name, drive(bench, OUTPUT)?);
+        measure(name, OUTPUT, goal)?;
     }
     Ok(())
 }
 
 fn exactly_once(
     bench: &Bench,
-    keys: u64,
-    parallelism: u32,
+    setup: Setup,
     table: &Table<6>,
     score: &mut Score,
 ) -> Result<Checkpoints> {
     empty_topics(bench)?;
-    let job = JobRelay::exactly_once(bench, keys, parallelism)?;
+    let job = JobRelay::exactly_once(bench, setup)?;
 
     let meter = disk::WriteMeter::start();
-    let (found, acknowledged) = job.with_acknowledgements(|| drive(bench, OUTPUT));
+    let (found, acknowledged) = job.with_acknowledgements(|| drive(bench, OUTPUT, WARM_UP_SECONDS));
     let megabytes_per_second = meter.megabytes_per_second();
 
     let found = found?;
-    let name = format!("exactly once, {keys} keys, parallelism {parallelism}");
+    let name = setup.to_string();
     let marks = [score.judge(found.p50, MEDIAN_MS), score.judge(found.p99, P99_MS)];
     add_row(table, &name, found, marks);
-    Ok(Checkpoints { name, acknowledged, megabytes_per_second })
+    Ok(Checkpoints {
+        name,
+        acknowledged,
+        megabytes_per_second,
+        restores: job.time_restores(setup)?,
+    })
 }
 
-fn print_checkpoints(what: &str, jobs: &[Checkpoints], score: &mut Score) -> Result<()> {
+fn on_flink(bench: &Bench, classpath: &str, keys: u64, table: &Table<6>) -> Result<()> {
+    for &interval in &bench.options.flink_intervals {
+        empty_topics(bench)?;
+        let _job = FlinkRelay::start(bench, classpath, keys, interval)?;
+        let found = drive(bench, OUTPUT, JVM_WARM_UP_SECONDS)?;
+        add_row(
+            table,
+            &format!("{keys} keys in Flink, every {interval} ms"),
+            found,
+            Default::default(),
+        );
+    }
+    Ok(())
+}
+
+fn print_checkpoints(jobs: &[Checkpoints], score: &mut Score) -> Result<()> {
     let about = "The time from the start of a checkpoint to its last acknowledgement in ms, and the megabytes written per second.";
-    let table = Table::begin(about, [what, "p50", "p99", "MB/s", "p99 < 10", "MB/s < 10"]);
+    let table = Table::begin(about, [WHAT, "p50", "p99", "MB/s", "p99 < 10", "MB/s < 10"]);
 
     let floor = disk::time_syncs()?;
-    let [p50, p99] = [floor.p50, floor.p99].map(milliseconds);
+    let [p50, p99] = [floor.p50, floor.p99].map(rounded);
     table.row([
         "a bare append and sync".to_owned(),
         p50,
@@ -118,16 +197,27 @@ fn print_checkpoints(what: &str, jobs: &[Checkpoints], score: &mut Score) -> Res
         String::new(),
     ]);
 
-    for Checkpoints { name, acknowledged, megabytes_per_second } in jobs {
+    for Checkpoints { name, acknowledged, megabytes_per_second, .. } in jobs {
         let (p50, p99) = acknowledged.map_or((f64::NAN, f64::NAN), |found| (found.p50, found.p99));
         table.row([
             name.clone(),
-            milliseconds(p50),
-            milliseconds(p99),
+            rounded(p50),
+            rounded(p99),
             format!("{megabytes_per_second:.1}"),
             score.judge(p99, ACKNOWLEDGED_P99_MS),
             score.judge(*megabytes_per_second, WRITTEN_MEGABYTES_PER_SECOND),
         ]);
     }
     Ok(())
+}
+
+fn print_restores(jobs: &[Checkpoints], score: &mut Score) {
+    let about = "Seconds from the start of a job to its first record, from the last checkpoint and from a savepoint, which is whole.";
+    let table = Table::begin(about, [WHAT, "checkpoint", "savepoint", "ratio", "ratio < 3"]);
+
+    for Checkpoints { name, restores: Restores { checkpoint, savepoint }, .. } in jobs {
+        let ratio = checkpoint / savepoint;
+        let mark = score.judge(ratio, RESTORE_RATIO);
+        table.row([name.clone(), rounded(*checkpoint), rounded(*savepoint), rounded(ratio), mark]);
+    }
 }

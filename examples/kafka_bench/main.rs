@@ -48,9 +48,21 @@ struct Arguments {
     /// Duration of each latency run in seconds
     #[arg(long, value_name = "S", default_value_t = 20)]
     seconds: u64,
+    /// Records per second in each latency run
+    #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
+    rate: u64,
     /// Sizes of the state in the latency runs with exactly once; a key has about 100 bytes
     #[arg(long, value_name = "N", value_delimiter = ',', default_values_t = [1000, 2_000_000, 20_000_000], value_parser = clap::value_parser!(u64).range(1..))]
     keys: Vec<u64>,
+    /// Rows of the latency runs; all by default. `rocksdb` needs that feature
+    #[arg(long, value_enum, value_delimiter = ',')]
+    relays: Vec<latency::Relay>,
+    /// Class path of Flink and its job, without which Flink is left out
+    #[arg(long, value_name = "PATHS")]
+    flink_classpath: Option<String>,
+    /// Checkpoint intervals at which Flink runs
+    #[arg(long, value_name = "MS", value_delimiter = ',', default_values_t = [20, 50, 100])]
+    flink_intervals: Vec<u64>,
     /// Address of the Kafka broker
     #[arg(long, value_name = "HOST:PORT", default_value = "localhost:9092")]
     bootstrap: String,

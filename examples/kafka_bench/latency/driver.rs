@@ -1,5 +1,6 @@
 //! Sends records at a steady rate, and times their arrival.
 
+use super::dwell;
 use crate::quantiles::Quantiles;
 use crate::{Bench, INPUT, bare};
 use anyhow::{Context, Result, ensure};
@@ -10,12 +11,6 @@ use tidegate::connectors::kafka::rdkafka::config::ClientConfig;
 use tidegate::connectors::kafka::rdkafka::message::Message;
 use tidegate::connectors::kafka::rdkafka::producer::{BaseRecord, Producer, ThreadedProducer};
 
-/// Records per second.
-pub const RATE: u64 = 10_000;
-
-/// Records that are not measured, because the job is still starting and connecting.
-const WARM_UP_RECORDS: u64 = 5 * RATE;
-
 /// The properties of a consumer that gets each record as soon as it can.
 pub const PROMPT_FETCHES: [(&str, &str); 2] =
     [("fetch.wait.max.ms", "10"), ("fetch.min.bytes", "1")];
@@ -25,18 +20,19 @@ pub fn number_of(record: &[u8]) -> u64 {
     record.first_chunk().copied().map_or(0, u64::from_be_bytes)
 }
 
-fn scheduled_time(number: u64) -> Duration {
-    Duration::from_nanos(number * (1_000_000_000 / RATE))
+fn scheduled_time(number: u64, rate: u64) -> Duration {
+    Duration::from_nanos(number * (1_000_000_000 / rate))
 }
 
 /// Writes to the input, and returns the times until the records are read from `topic`. Each must come once.
-pub fn drive(bench: &Bench, topic: &str) -> Result<Quantiles> {
+pub fn drive(bench: &Bench, topic: &str, warm_up_seconds: u64) -> Result<Quantiles> {
     let consumer = bare::consumer(bench, topic, Offset::Beginning, &PROMPT_FETCHES)?;
-    let count = bench.options.seconds * RATE + WARM_UP_RECORDS;
+    let rate = bench.options.rate;
+    let count = (warm_up_seconds + bench.options.seconds) * rate;
     let began = Instant::now();
     let bootstrap = bench.options.bootstrap.clone();
     let size = bench.options.size;
-    let sending = thread::spawn(move || send(&bootstrap, count, size, began));
+    let sending = thread::spawn(move || send(&bootstrap, count, size, rate, began));
 
     let mut latencies = vec![None; count as usize];
     for _ in 0..count {
@@ -44,17 +40,17 @@ pub fn drive(bench: &Bench, topic: &str) -> Result<Quantiles> {
         let message = message.context("the broker sent no record in time")??;
         let number = number_of(message.payload().unwrap_or_default());
 
-        let latency = began.elapsed().saturating_sub(scheduled_time(number));
+        let latency = began.elapsed().saturating_sub(scheduled_time(number, rate));
         let earlier = latencies[number as usize].replace(latency.as_nanos() as u64);
         ensure!(earlier.is_none(), "the record {number} came twice");
     }
     sending.join().expect("it doesn't panic")?;
 
-    let measured = latencies.into_iter().skip(WARM_UP_RECORDS as usize).flatten();
+    let measured = latencies.into_iter().skip((warm_up_seconds * rate) as usize).flatten();
     Quantiles::of(measured.collect()).context("no record was received")
 }
 
-fn send(bootstrap: &str, count: u64, size: u64, began: Instant) -> Result<()> {
+fn send(bootstrap: &str, count: u64, size: u64, rate: u64, began: Instant) -> Result<()> {
     let producer: ThreadedProducer<_> = ClientConfig::new()
         .set("bootstrap.servers", bootstrap)
         // Otherwise the broker would spend most of its time on a request for each record.
@@ -65,11 +61,12 @@ fn send(bootstrap: &str, count: u64, size: u64, began: Instant) -> Result<()> {
 
     let mut payload = Vec::new();
     for number in 0..count {
-        while let Some(early) = scheduled_time(number).checked_sub(began.elapsed()) {
+        while let Some(early) = scheduled_time(number, rate).checked_sub(began.elapsed()) {
             thread::park_timeout(early.max(Duration::from_micros(200)));
         }
         payload.clear();
         bare::fill(&mut payload, number, size);
+        dwell::tag(&mut payload, number);
         let record = BaseRecord::<[u8], [u8]>::to(INPUT).payload(&payload);
         producer.send(record).map_err(|(error, _)| error)?;
     }

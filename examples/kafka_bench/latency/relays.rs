@@ -1,22 +1,28 @@
 //! The programs that copy the records from the input to the output: a bare loop, and jobs.
 
 use super::driver::{PROMPT_FETCHES, number_of};
+use super::values::{ChangeValue, Setup, UID};
 use crate::quantiles::Quantiles;
 use crate::{Bench, INPUT, OUTPUT, bare, jobs};
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::{self, JoinHandle};
+use std::time::Instant;
 use tempfile::TempDir;
 use tidegate::RunningJob;
-use tidegate::checkpoint::CheckpointStatus;
+use tidegate::checkpoint::{CheckpointStatus, LocalStorage, SavepointKind};
 use tidegate::connectors::Generator;
 use tidegate::connectors::kafka::rdkafka::Offset;
 use tidegate::connectors::kafka::rdkafka::config::ClientConfig;
 use tidegate::connectors::kafka::rdkafka::message::Message;
-use tidegate::connectors::kafka::rdkafka::producer::{BaseRecord, ThreadedProducer};
+use tidegate::connectors::kafka::rdkafka::producer::{
+    BaseProducer, BaseRecord, Producer, ThreadedProducer,
+};
 use tidegate::connectors::kafka::{ConsumerPreset, KafkaSink, KafkaSource};
+use tidegate::engine::checkpoint::newest;
+use tidegate::engine::checkpoint::storage::checkpoint_folder;
 use tidegate::prelude::*;
 use tidegate::state::key_hash;
 
@@ -25,6 +31,14 @@ pub const CHECKPOINT_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The pause between two looks at a job. Its history of checkpoints must outlast that.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+const CHECKPOINTS: &str = "checkpoints";
+
+/// The seconds that restores of the same state have taken.
+pub struct Restores {
+    pub checkpoint: f64,
+    pub savepoint: f64,
+}
 
 /// A thread with a consumer and a producer of librdkafka.
 pub struct BareRelay {
@@ -43,18 +57,56 @@ impl BareRelay {
             .set("delivery.report.only.error", "true")
             .create()?;
 
+        Ok(BareRelay::repeat(move || {
+            let Some(message) = consumer.poll(POLL_INTERVAL).transpose()? else { return Ok(()) };
+            let payload = message.payload().unwrap_or_default();
+            let record = BaseRecord::<[u8], [u8]>::to(OUTPUT).payload(payload);
+            Ok(producer.send(record).map_err(|(error, _)| error)?)
+        }))
+    }
+
+    /// Starts a loop that gathers the records of each checkpoint interval and commits them. It saves nothing.
+    pub fn with_transactions(bench: &Bench) -> Result<Self> {
+        let consumer = bare::consumer(bench, INPUT, Offset::Beginning, &[])?;
+        let producer: BaseProducer = ClientConfig::new()
+            .set("bootstrap.servers", &bench.options.bootstrap)
+            .set("linger.ms", "1")
+            .set("transactional.id", format!("bare-{}", std::process::id()))
+            .set("delivery.report.only.error", "true")
+            .create()?;
+        producer.init_transactions(Bench::BROKER_TIMEOUT)?;
+
+        Ok(BareRelay::repeat(move || {
+            let next_commit = Instant::now() + CHECKPOINT_INTERVAL;
+            producer.begin_transaction()?;
+            while let Some(message) = consumer.poll(Duration::ZERO).transpose()? {
+                let payload = message.payload().unwrap_or_default();
+                let record =
+                    BaseRecord::to(OUTPUT).key(&payload[..size_of::<u64>()]).payload(payload);
+                producer.send(record).map_err(|(error, _)| error)?;
+            }
+
+            // The flush inside a commit looks only every 100 ms.
+            while producer.flush(Duration::ZERO).is_err() {
+                thread::park_timeout(Duration::from_millis(1));
+                producer.poll(Duration::ZERO);
+            }
+            producer.commit_transaction(Bench::BROKER_TIMEOUT)?;
+            thread::park_timeout(next_commit.saturating_duration_since(Instant::now()));
+            Ok(())
+        }))
+    }
+
+    fn repeat(mut step: impl FnMut() -> Result<()> + Send + 'static) -> Self {
         let has_ended = Arc::new(AtomicBool::new(false));
         let must_end = has_ended.clone();
         let thread = thread::spawn(move || {
             while !must_end.load(Relaxed) {
-                let Some(message) = consumer.poll(POLL_INTERVAL).transpose()? else { continue };
-                let payload = message.payload().unwrap_or_default();
-                let record = BaseRecord::<[u8], [u8]>::to(OUTPUT).payload(payload);
-                producer.send(record).map_err(|(error, _)| error)?;
+                step()?;
             }
             Ok(())
         });
-        Ok(BareRelay { has_ended, thread })
+        BareRelay { has_ended, thread }
     }
 
     pub fn stop(self) -> Result<()> {
@@ -66,7 +118,7 @@ impl BareRelay {
 /// A job that is cancelled when this is dropped.
 pub struct JobRelay {
     job: Option<RunningJob>,
-    _checkpoints: TempDir,
+    folder: TempDir,
 }
 
 impl JobRelay {
@@ -86,14 +138,15 @@ impl JobRelay {
             let keyed = records.key_by(|record| number_of(record) % 2);
             keyed.reduce(|_, newest| newest).sink("out", sink.build()?);
         }
-        Ok(JobRelay { job: Some(env.start("latency")?), _checkpoints: folder })
+        Ok(JobRelay { job: Some(env.start("latency")?), folder })
     }
 
     /// Starts a job in which each record changes one of `keys` values, and waits until it has created them.
-    pub fn exactly_once(bench: &Bench, keys: u64, parallelism: u32) -> Result<Self> {
+    pub fn exactly_once(bench: &Bench, setup: Setup) -> Result<Self> {
         let folder = tempfile::tempdir()?;
-        let mut env = StreamEnv::with_parallelism(parallelism);
-        jobs::checkpointed(&mut env, folder.path(), CHECKPOINT_INTERVAL);
+        let keys = setup.keys;
+        let mut env = setup.create_env(folder.path());
+        jobs::checkpointed(&mut env, &folder.path().join(CHECKPOINTS), CHECKPOINT_INTERVAL);
 
         let servers = &bench.options.bootstrap;
         let source = KafkaSource::bytes().bootstrap_servers(servers).topic(INPUT);
@@ -102,21 +155,49 @@ impl JobRelay {
         let sink = sink.key(|record: &Vec<u8>| number_of(record).to_be_bytes());
         let sink = sink.exactly_once(format!("bench-{}", std::process::id())).allow_reemit(true);
 
-        let created = Arc::new(AtomicU64::new(0));
+        let function = ChangeValue::default();
         let all_keys = env.source("keys", Generator::new(keys, |key| (key, None)));
         env.source("records", source.build()?)
             .map(move |record| (key_hash(&number_of(&record)) % keys, Some(record)))
             .union(all_keys)
             .key_by(|(key, _)| *key)
-            .process(ChangeValue { created: created.clone() })
+            .process(function.clone())
+            .uid(UID)
             .sink("out", sink.build()?);
 
         let job = env.start("latency")?;
-        while created.load(Relaxed) < keys {
-            ensure!(!job.ended(), "the job has ended: {:?}", job.wait().err());
+        function.wait_for_keys(&job, keys)?;
+        // The checkpoint in progress and the next one have most of the state as their changes.
+        let completed = || job.telemetry().checkpoints.latest().counts.completed;
+        let enough = completed() + 3;
+        while completed() < enough && !job.ended() {
             thread::park_timeout(POLL_INTERVAL);
         }
-        Ok(JobRelay { job: Some(job), _checkpoints: folder })
+        Ok(JobRelay { job: Some(job), folder })
+    }
+
+    /// Ends the job, and restores its values in both forms.
+    pub fn time_restores(mut self, setup: Setup) -> Result<Restores> {
+        let job = self.job.as_ref().expect("it runs until it is dropped");
+        let savepoint = job.take_savepoint(SavepointKind::Savepoint, None)?;
+        self.cancel();
+
+        let folder = self.folder.path();
+        let storage = LocalStorage::new(folder.join(CHECKPOINTS));
+        let newest = newest(&storage)?.context("the job has taken no checkpoint")?;
+        let checkpoint = storage.root().join(checkpoint_folder(newest.id()));
+        Ok(Restores {
+            checkpoint: setup.time_restore(folder, &checkpoint)?,
+            savepoint: setup.time_restore(folder, savepoint.as_ref())?,
+        })
+    }
+
+    fn cancel(&mut self) {
+        if let Some(job) = self.job.take() {
+            job.cancel();
+            // A cancelled job always returns an error.
+            _ = job.wait();
+        }
     }
 
     /// Runs a function. Also returns the times until the checkpoints that began meanwhile were acknowledged.
@@ -149,49 +230,6 @@ impl JobRelay {
 
 impl Drop for JobRelay {
     fn drop(&mut self) {
-        if let Some(job) = self.job.take() {
-            job.cancel();
-            // A cancelled job always returns an error.
-            _ = job.wait();
-        }
-    }
-}
-
-/// A key, and the record that changes its value. Without one, the value is only created.
-type Change = (u64, Option<Vec<u8>>);
-
-#[derive(Clone)]
-struct ChangeValue {
-    created: Arc<AtomicU64>,
-}
-
-impl KeyedProcessFunction<u64, Change> for ChangeValue {
-    type Out = Vec<u8>;
-    type State = ValueState<u64, [u64; 11]>;
-
-    fn open(
-        &mut self,
-        states: &mut KeyedStates<u64>,
-        _: &mut OpenContext<'_>,
-    ) -> tidegate::Result<Self::State> {
-        states.value("values")
-    }
-
-    fn process<C: Collector<Vec<u8>>>(
-        &mut self,
-        values: &mut Self::State,
-        cx: &ProcessContext<'_, u64>,
-        (key, record): Change,
-        out: &mut C,
-    ) -> tidegate::Result {
-        // Hashes can't be compressed.
-        let first = || std::array::from_fn(|position| key_hash(&(key, position)));
-        values.update_or(cx, first, |value| value[0] = value[0].wrapping_add(1));
-
-        let Some(record) = record else {
-            self.created.fetch_add(1, Relaxed);
-            return Ok(());
-        };
-        out.collect(cx.timestamp(), record)
+        self.cancel();
     }
 }
