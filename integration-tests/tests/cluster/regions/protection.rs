@@ -172,7 +172,8 @@ fn output_waits_for_a_lost_standby_until_its_timeout() {
 
         let program = example("tally").display().to_string();
         let unprotected = ["upgrade", &usual.id, &program, "--server", "127.0.0.1:1"];
-        regions.cluster.run(unprotected).badly(1, &["in 2 regions"]);
+        let refused = regions.cluster.run(unprotected);
+        assert!(refused.code == Some(1) && refused.stderr.contains("in 2 regions"), "{refused:?}");
 
         regions.lose(West);
         let lost = SystemTime::now();
