@@ -58,6 +58,11 @@ pub trait LoggedState {
         None
     }
 
+    /// Returns `true` if entries can change while they are only read, so that a log would miss changes.
+    fn hides_changes(&self) -> bool {
+        false
+    }
+
     /// Starts to track changes at a barrier whose snapshot becomes the first file of a log.
     fn start_tracking(&mut self, log: LogId);
 

@@ -76,7 +76,9 @@ impl OperatorLogs {
         let (Some(log), Some(state)) = (self.present.get_mut(name), state) else {
             return Ok(());
         };
-        if self.limits.is_none_or(|limits| section.bytes() as u64 <= limits.min_state_bytes) {
+        let is_small =
+            self.limits.is_none_or(|limits| section.bytes() as u64 <= limits.min_state_bytes);
+        if is_small || state.hides_changes() {
             state.stop_tracking();
             return Ok(());
         }

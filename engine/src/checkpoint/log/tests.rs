@@ -4,10 +4,13 @@ mod job;
 
 use super::LogLimits;
 use crate::checkpoint::incremental::verify_shared;
-use crate::checkpoint::{CheckpointStorage, latest_with, load_verified};
+use crate::checkpoint::visitor::SnapshotBuilder;
+use crate::checkpoint::{CheckpointStorage, StateValue, latest_with, load_verified};
 use crate::hash::key_hash;
+use crate::state::KeyTable;
 use job::Job;
 use proptest::prelude::*;
+use std::cell::Cell;
 
 /// Gives even the smallest states a log.
 const LIMITS: LogLimits = LogLimits {
@@ -215,4 +218,21 @@ fn a_table_that_its_operator_replaces_never_continues_the_log() {
     assert!(job.checkpoint().unwrap_err().to_string().contains("has replaced it"));
     job.checkpoint().unwrap();
     assert!(job.restore(1, false).unwrap().values.is_empty());
+}
+
+#[test]
+fn values_that_can_change_while_they_are_read_get_no_log() {
+    fn gets_log<V: StateValue>(value: V) -> bool {
+        let mut table = KeyTable::default();
+        table.insert(key_hash(&1), 1, value);
+
+        let mut builder = SnapshotBuilder::new(8).incremental(true);
+        builder.logs.start_checkpoint(Some(LIMITS));
+        builder.start_keyed("values", &mut table).unwrap();
+        builder.save_keyed("values", &mut table, 100).unwrap();
+        builder.logs.bytes() > 0
+    }
+
+    assert!(gets_log(7));
+    assert!(!gets_log(Cell::new(7)));
 }

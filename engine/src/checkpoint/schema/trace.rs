@@ -5,6 +5,7 @@
 //! field that has rejected the last one. Recursive types are not followed. If a type rejects all
 //! made-up values, the rest of it stays unknown.
 
+use super::interior_mutability::CellSearch;
 use super::node::Node;
 use super::tracer::Tracer;
 use super::values::Offer;
@@ -92,6 +93,7 @@ pub(super) struct Budget {
     pub cut: usize,
     /// The field that got the last made-up value, which is to blame if the type rejects what it got.
     pub last: Option<Rc<Offer>>,
+    pub cells: CellSearch,
 }
 
 /// The type can't be traced any further.

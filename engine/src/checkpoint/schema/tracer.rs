@@ -245,9 +245,12 @@ impl<'de> Deserializer<'de> for Tracer<'_, '_> {
 
     fn deserialize_newtype_struct<V: Visitor<'de>>(
         self,
-        _: &'static str,
+        name: &'static str,
         visitor: V,
     ) -> Result<V::Value, Untraceable> {
+        if self.budget.cells.opens_newtypes {
+            return self.tuple(name, 1, visitor);
+        }
         // A newtype is stored like the value in it.
         visitor.visit_newtype_struct(self)
     }
@@ -388,6 +391,7 @@ impl Children<'_, '_> {
         let index = self.position.min(self.children.len().saturating_sub(1));
         self.position += 1;
         let node = self.children.get_mut(index).ok_or(Untraceable)?;
+        self.budget.cells.visit(type_name::<S::Value>());
         seed.deserialize(Tracer { node, budget: self.budget }).map(Some)
     }
 }
@@ -458,6 +462,7 @@ impl<'de> VariantAccess<'de> for Tracer<'_, '_> {
             return Err(Untraceable);
         };
         let node = children.first_mut().ok_or(Untraceable)?;
+        self.budget.cells.visit(type_name::<S::Value>());
         seed.deserialize(Tracer { node, budget: self.budget })
     }
 

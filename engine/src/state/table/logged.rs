@@ -3,6 +3,7 @@
 use super::{KeyTable, encode_entry};
 use crate::checkpoint::codec::encode_fast;
 use crate::checkpoint::log::{FileMark, LogId, LoggedState, PieceBuilder};
+use crate::checkpoint::schema::has_interior_mutability;
 use crate::checkpoint::{EncodedEntries, Key, StateValue};
 use crate::error::Result;
 use crate::hash::key_hash;
@@ -35,6 +36,10 @@ impl<K: Key, V: StateValue> KeyTable<K, V> {
 impl<K: Key, V: StateValue> LoggedState for KeyTable<K, V> {
     fn entries(&self) -> usize {
         self.len()
+    }
+
+    fn hides_changes(&self) -> bool {
+        has_interior_mutability::<V>()
     }
 
     fn start_tracking(&mut self, log: LogId) {

@@ -5,6 +5,7 @@
 
 use super::{CheckpointedSlices, Slice};
 use crate::checkpoint::log::{FileMark, LiveSlices, LogId, LoggedState, PieceBuilder};
+use crate::checkpoint::schema::has_interior_mutability;
 use crate::checkpoint::{EncodedEntries, Key, StateValue};
 use crate::error::Result;
 use crate::state::{KeyTable, max_changes};
@@ -59,6 +60,10 @@ impl<K: Key, V: StateValue> LoggedState for CheckpointedSlices<'_, K, V> {
     fn live_slices(&self) -> Option<LiveSlices> {
         let first = self.slices.ring.front().map_or(i64::MAX, |oldest| oldest.number);
         Some(LiveSlices { first, unfired: self.unfired })
+    }
+
+    fn hides_changes(&self) -> bool {
+        has_interior_mutability::<V>()
     }
 
     fn start_tracking(&mut self, log: LogId) {
