@@ -14,11 +14,17 @@ use crate::checkpoint::chunked_buffer::ChunkedBuffer;
 use crate::checkpoint::codec::encode;
 use crate::checkpoint::keyed::{EncodedEntries, KeyedSection};
 use crate::checkpoint::progress;
+use crate::checkpoint::snapshot::KeyGroupSnapshot;
 use crate::error::Result;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 
 pub(super) const HEADER_BYTES: u64 = 12;
+
+/// The room with which a key group begins. Most have one or two entries in a piece, and would grow five times for them.
+const FIRST_GROUP_BYTES: usize = 256;
+
+/// The size up to which key groups are copied together. A step of the checksum and a write for each would cost more.
+const SMALL_GROUP_BYTES: usize = 1024;
 
 /// One key group in the index of a piece.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -85,6 +91,7 @@ impl PieceBuilder {
     pub(crate) fn put(&mut self, hash: u64, encode: &dyn Fn(&mut Vec<u8>) -> Result) -> Result {
         self.entries.put_with(hash, |bytes| {
             let before = bytes.len();
+            bytes.reserve(FIRST_GROUP_BYTES.saturating_sub(before));
             encode(bytes)?;
             self.amount = self.amount + Amount { entries: 1, bytes: (bytes.len() - before) as u64 };
             Ok(())
@@ -125,69 +132,74 @@ impl PieceBuilder {
     }
 
     pub(super) fn finish(self) -> Result<PieceContent> {
-        let mut groups = BTreeMap::<u32, GroupContent>::new();
-        for removed in self.removed.into_groups()? {
-            groups.entry(removed.group).or_default().removed = removed.bytes;
-        }
-        for entries in self.entries.into_groups()? {
-            groups.entry(entries.group).or_default().entries = entries.bytes;
-        }
-        Ok(PieceContent { header: Vec::new(), groups })
-    }
-}
-
-#[derive(Default)]
-struct GroupContent {
-    removed: ChunkedBuffer,
-    entries: ChunkedBuffer,
-}
-
-impl GroupContent {
-    fn chunks(&self) -> impl Iterator<Item = &[u8]> {
-        self.removed.iter().chain(self.entries.iter())
-    }
-
-    fn index(&self, group: u32) -> PieceGroup {
-        let mut hash = Checksum::begin();
-        self.chunks().for_each(|chunk| hash.update(chunk));
-        progress::step_done();
-
-        PieceGroup {
-            group,
-            removed_bytes: self.removed.len() as u64,
-            entry_bytes: self.entries.len() as u64,
-            checksum: Checksum::end(&hash),
-        }
+        let removed = self.removed.into_groups()?;
+        let entries = self.entries.into_groups()?;
+        Ok(PieceContent { removed, entries, ..PieceContent::default() })
     }
 }
 
 /// The bytes of a piece, until they are stored.
 #[derive(Default)]
 pub(super) struct PieceContent {
-    /// Everything before the key groups; empty until the piece has its place.
+    /// The content by key group, until the piece has its place.
+    removed: Vec<KeyGroupSnapshot>,
+    entries: Vec<KeyGroupSnapshot>,
+    /// The stored form from then on.
     header: Vec<u8>,
-    groups: BTreeMap<u32, GroupContent>,
+    body: Vec<ChunkedBuffer>,
 }
 
 impl PieceContent {
     /// Returns the first and the last key group; `None` for an empty piece.
     pub fn group_span(&self) -> Option<(u32, u32)> {
-        Some((*self.groups.first_key_value()?.0, *self.groups.last_key_value()?.0))
+        let groups = self.removed.iter().chain(&self.entries).map(|content| content.group);
+        groups.clone().min().zip(groups.max())
     }
 
-    /// Adds the header for a piece at this offset of this file.
-    pub fn add_header(&mut self, path: &str, offset: u64) {
-        let index: Vec<_> =
-            self.groups.iter().map(|(group, content)| content.index(*group)).collect();
-        let index = encode(&index).expect("it has only numbers");
+    /// Creates the stored form for a piece at this offset of this file.
+    pub fn place(&mut self, path: &str, offset: u64) {
+        let index = encode(&self.fill_body()).expect("it has only numbers");
 
         self.header.extend((index.len() as u32).to_le_bytes());
         self.header.extend(index_checksum(path, offset, &index).0.to_le_bytes());
         self.header.extend(index);
     }
 
+    /// Moves all key groups to the body, and returns their index.
+    fn fill_body(&mut self) -> Vec<PieceGroup> {
+        let mut index = Vec::with_capacity(self.entries.len());
+        let mut lists = [&mut self.removed, &mut self.entries]
+            .map(|groups| std::mem::take(groups).into_iter().peekable());
+        let mut small_groups = Vec::new();
+
+        while let Some(group) = lists.iter_mut().filter_map(|list| Some(list.peek()?.group)).min() {
+            let parts = lists.each_mut().map(|list| {
+                list.next_if(|next| next.group == group).map(|next| next.bytes).unwrap_or_default()
+            });
+            let [removed_bytes, entry_bytes] = parts.each_ref().map(|part| part.len() as u64);
+            let chunks = parts.iter().flat_map(ChunkedBuffer::iter);
+
+            let checksum = if removed_bytes + entry_bytes <= SMALL_GROUP_BYTES as u64 {
+                let start = small_groups.len();
+                chunks.for_each(|chunk| small_groups.extend_from_slice(chunk));
+                Checksum::of(&small_groups[start..])
+            } else {
+                let mut hash = Checksum::begin();
+                chunks.for_each(|chunk| hash.update(chunk));
+                progress::step_done();
+
+                self.body.push(std::mem::take(&mut small_groups).into());
+                self.body.extend(parts);
+                Checksum::end(&hash)
+            };
+            index.push(PieceGroup { group, removed_bytes, entry_bytes, checksum });
+        }
+
+        self.body.push(small_groups.into());
+        index
+    }
+
     pub fn chunks(&self) -> impl Iterator<Item = &[u8]> {
-        let groups = self.groups.values().flat_map(GroupContent::chunks);
-        [self.header.as_slice()].into_iter().chain(groups)
+        [self.header.as_slice()].into_iter().chain(self.body.iter().flat_map(ChunkedBuffer::iter))
     }
 }

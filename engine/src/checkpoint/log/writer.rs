@@ -60,7 +60,7 @@ impl Piece {
             let offset = shared.file.length;
 
             let mut content = self.content.lock();
-            content.add_header(&shared.file.path, offset);
+            content.place(&shared.file.path, offset);
             for chunk in content.chunks() {
                 hash.update(chunk);
                 shared.file.length += chunk.len() as u64;
