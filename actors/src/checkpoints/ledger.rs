@@ -20,6 +20,12 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 pub trait CheckpointLedger: Send + Sync {
     /// Records a checkpoint that is stored at `location`. The same one can be recorded again.
     fn record(&self, id: CheckpointId, location: &str) -> Recording;
+
+    /// Returns `true` if each attempt must ask whether its run still counts. A successor in another region leaves no token in
+    /// this run's storage, and would lose its sinks to a new attempt here.
+    fn confirms_each_attempt(&self) -> bool {
+        false
+    }
 }
 
 /// The result of recording a checkpoint.
@@ -53,9 +59,9 @@ impl LedgerProgress {
         *self.recorded.lock() = Some(id);
     }
 
-    /// Returns `true` if the newest checkpoint that was confirmed to this run is this one.
-    pub fn has_recorded(&self, id: CheckpointId) -> bool {
-        *self.recorded.lock() == Some(id)
+    /// Returns the newest checkpoint that was confirmed to this run.
+    pub fn recorded(&self) -> Option<CheckpointId> {
+        *self.recorded.lock()
     }
 
     /// Ends [`LedgerProgress::confirm`], now and later.

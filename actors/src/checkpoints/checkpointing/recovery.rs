@@ -260,6 +260,10 @@ impl Checkpointing {
         first: &FirstAttempt,
         readers: Readers,
     ) -> Result<Option<Restored>, Error> {
+        let recorded = self.ledger_progress.recorded();
+        let must_confirm =
+            self.ledger.as_ref().is_some_and(|ledger| ledger.confirms_each_attempt());
+
         let newest = checkpoint::newest(&*self.storage).map_err(Error::user)?;
         if newest.is_some_and(|newest| newest.id() >= first.next_id)
             && let Some(loaded) = self.newest(readers)?
@@ -267,10 +271,14 @@ impl Checkpointing {
             let id = loaded.metadata.id;
             let restored = self.prepare(loaded, &self.storage);
             // The checkpoint may be stored but not recorded. The attempt can't use an older one, as the ledger may have this one.
-            if !self.ledger_progress.has_recorded(id) {
+            if must_confirm || recorded != Some(id) {
                 self.confirm(id, &restored.location.location())?;
             }
             return Ok(Some(restored));
+        }
+
+        if must_confirm && let Some(id) = recorded {
+            self.confirm(id, &self.storage.location(&checkpoint_folder(id)))?;
         }
 
         // An earlier run that was replaced may have written a newer checkpoint since. Its output was never committed, and this

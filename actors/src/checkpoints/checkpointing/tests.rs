@@ -26,6 +26,19 @@ impl CheckpointLedger for Answers {
     }
 }
 
+/// The ledger of a job with checkpoints in two regions.
+struct Protected(Arc<Answers>);
+
+impl CheckpointLedger for Protected {
+    fn record(&self, id: CheckpointId, location: &str) -> Recording {
+        self.0.record(id, location)
+    }
+
+    fn confirms_each_attempt(&self) -> bool {
+        true
+    }
+}
+
 fn metadata(id: u64) -> CheckpointMetadata {
     CheckpointMetadata::new(CheckpointId(id), BarrierKind::Checkpoint, "job")
 }
@@ -77,6 +90,23 @@ fn a_checkpoint_that_was_confirmed_to_this_run_is_restored_at_once() {
     assert!(matches!(published, Ok(Outcome::Published)));
     assert_eq!(restored_id(&checkpointing, &first).expect("restores"), 2);
     assert_eq!(ledger.requests.lock().len(), 1);
+}
+
+#[test]
+fn a_protected_job_starts_no_attempt_after_it_has_moved_to_another_region() {
+    for newest in [1, 2] {
+        let answers = [Recording::Recorded, Recording::Unknown, Recording::TakenOver];
+        let (mut checkpointing, ledger, first) = job(&answers);
+        checkpointing.ledger = Some(Arc::new(Protected(ledger)));
+        if newest == 2 {
+            publish(&*checkpointing.storage, &metadata(2)).expect("publishes");
+        }
+        checkpointing.ledger_progress.set_recorded(CheckpointId(newest));
+
+        assert_eq!(restored_id(&checkpointing, &first).expect("restores"), newest);
+        let error = restored_id(&checkpointing, &first).expect_err("taken over");
+        assert!(error.to_string().contains("another run"), "{error}");
+    }
 }
 
 #[test]
