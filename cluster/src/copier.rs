@@ -219,10 +219,6 @@ impl CheckpointCopy<'_> {
                 Some(check) if file.grows && is_whole => due.push((None, (file, check))),
                 Some(check) if file.grows && appends => missing.push((file, check)),
                 _ if is_whole => due.push((None, (file, Check::begin()))),
-                // The length may be outdated, and a new file would cut off what later checkpoints have appended.
-                _ if file.grows && is_shared => {
-                    return Err(CopyError::Changed(self.storage.location(&file.path)));
-                }
                 _ => missing.push((file, Check::begin())),
             }
         }
@@ -244,6 +240,14 @@ impl CheckpointCopy<'_> {
                 // An earlier copy may have died between its write and its sync.
                 self.storage.append(&file.path, file.length, &mut |_| Ok(()))?;
             }
+        }
+
+        // A mount may lag behind, and a new file would cut off what later checkpoints have appended.
+        if is_shared
+            && self.storage.can_append()
+            && let Some((log, _)) = missing.iter().find(|(file, _)| file.grows)
+        {
+            return Err(CopyError::Changed(self.storage.location(&log.path)));
         }
 
         let lacking = missing.iter().map(|(file, check)| file.length - check.bytes.length);

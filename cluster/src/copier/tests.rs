@@ -262,3 +262,25 @@ fn a_log_is_fetched_from_where_its_copy_ends_and_whole_after_a_fault() {
     assert_eq!(copy(4), Some(LOG.to_owned()));
     assert_eq!(copy(5), Some(format!("{LOG}:400")));
 }
+
+#[test]
+fn a_log_in_a_storage_that_regions_share_is_never_replaced() {
+    const LOG: &str = "shared/1-a.changes";
+    let mut folders = Folders::new();
+    folders.standby = folders.origin.clone();
+    folders.origin.publish("claims/1", b"master").expect("it is new");
+
+    let mut metadata = folders.write_checkpoint(1);
+    let checksum = Checksum::of(&[1; 100]);
+    metadata.shared.push(FileRef { path: LOG.to_owned(), length: 100, checksum });
+    publish(&*folders.origin, &metadata).expect("it is new");
+
+    // A mount may not show the file yet, or an earlier length, or stale bytes.
+    assert!(matches!(folders.copy(1, &[]), Err(CopyError::Changed(_))));
+    for (byte, length, is_copied) in [(1, 60, false), (0, 150, false), (1, 150, true)] {
+        folders.origin.write(LOG, &[&vec![byte; length]]).expect("it is replaced");
+        assert_eq!(folders.copy(1, &[]).is_ok(), is_copied);
+        assert_eq!(folders.requested.borrow().len(), 0);
+        assert_eq!(folders.origin.read(LOG, u64::MAX).expect("it exists").len(), length);
+    }
+}
