@@ -26,6 +26,9 @@ const TEMPORARY: &str = ".tmp";
 /// Size of the write buffer: the key groups of a small state have a few bytes each.
 const BUFFER_SIZE: usize = 32 << 10;
 
+/// The action in the errors of an append.
+const APPEND: &str = "append to";
+
 /// A folder of the file system.
 #[derive(Clone, Debug)]
 pub struct LocalStorage {
@@ -80,7 +83,7 @@ impl LocalStorage {
             action,
             path: self.location(path),
             reason: error.to_string(),
-            advice: advice(error.kind()),
+            advice: advice(action, error.kind()),
         }
     }
 
@@ -102,19 +105,20 @@ impl LocalStorage {
             created => created,
         };
         let file = file.map_err(|error| self.failed("create", path, &error))?;
-        self.write_and_sync(path, file, make)
+        self.write_and_sync("write", path, file, make)
     }
 
     fn write_and_sync(
         &self,
+        action: &'static str,
         path: &str,
         file: File,
         make: &mut Make<'_>,
     ) -> Result<(), CheckpointError> {
         let failed = |action| move |error: io::Error| self.failed(action, path, &error);
         let mut file = BufWriter::with_capacity(BUFFER_SIZE, file);
-        make(&mut |bytes| write_bytes(&mut file, bytes).map_err(failed("write")))?;
-        let file = file.into_inner().map_err(|error| self.failed("write", path, error.error()))?;
+        make(&mut |bytes| write_bytes(&mut file, bytes).map_err(failed(action)))?;
+        let file = file.into_inner().map_err(|error| self.failed(action, path, error.error()))?;
         sync_file(&file).map_err(failed("sync"))
     }
 
@@ -275,13 +279,8 @@ impl CheckpointStorage for LocalStorage {
 
     fn append(&self, path: &str, offset: u64, make: &mut Make<'_>) -> Result<(), CheckpointError> {
         let file = open_at(&self.full(path)?, offset);
-        let file = file.map_err(|error| CheckpointError::Failed {
-            action: "append to",
-            path: self.location(path),
-            reason: error.to_string(),
-            advice: "if its file system can't append, set state.changelog.enabled to false",
-        })?;
-        self.write_and_sync(path, file, make)?;
+        let file = file.map_err(|error| self.failed(APPEND, path, &error))?;
+        self.write_and_sync(APPEND, path, file, make)?;
         fail_point!("storage::after_append");
         Ok(())
     }
@@ -389,8 +388,15 @@ impl CheckpointStorage for LocalStorage {
 }
 
 /// Returns the advice for an error.
-fn advice(kind: ErrorKind) -> &'static str {
+fn advice(action: &str, kind: ErrorKind) -> &'static str {
     match kind {
+        // This process has created the file, so it doesn't lack the right. Mounts of buckets answer in these ways.
+        ErrorKind::PermissionDenied | ErrorKind::Unsupported | ErrorKind::InvalidInput
+            if action == APPEND =>
+        {
+            "if its file system can't append, set state.changelog.enabled to false"
+        }
+        ErrorKind::NotFound if action == APPEND => "let no other program delete files there",
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
             "make room there, keep fewer checkpoints, or name another folder"
         }

@@ -124,3 +124,15 @@ fn a_failed_publication_is_looked_up() {
         assert!(matches!(error, CheckpointError::Exists { .. }), "{error}");
     }
 }
+
+#[test]
+fn only_a_refused_append_gets_the_advice_to_do_without_logs() {
+    let (_folder, storage) = storage();
+    let missing = storage.append("shared/a", 4, &mut |put| put(b"gate")).expect_err("it is gone");
+    assert!(missing.to_string().contains("no other program delete"), "{missing}");
+
+    for refusal in [Errno::PERM, Errno::NOSYS, Errno::NOTSUP, Errno::INVAL] {
+        assert!(advice(APPEND, refusal.kind()).contains("state.changelog"), "{refusal}");
+        assert!(!advice("create", refusal.kind()).contains("state.changelog"), "{refusal}");
+    }
+}

@@ -205,6 +205,8 @@ async fn settings(view: JobView) -> Answer {
         StateBackend::Memory => "HashMapStateBackend",
         _ => "EmbeddedRocksDBStateBackend",
     };
+    let configured = view.record.spec.settings();
+    let logs_changes = configured.get("state.changelog.enabled").is_none_or(|flag| flag != "false");
 
     ok(json!({
         "mode": mode,
@@ -220,9 +222,9 @@ async fn settings(view: JobView) -> Answer {
         "tolerable_failed_checkpoints": settings.tolerable_failures,
         "aligned_checkpoint_timeout": ms(settings.aligned_timeout),
         "checkpoints_after_tasks_finish": true,
-        "state_changelog_enabled": false,
+        "state_changelog_enabled": logs_changes,
         "changelog_periodic_materialization_interval": 0,
-        "changelog_storage": "memory",
+        "changelog_storage": if logs_changes { "filesystem" } else { "memory" },
     }))
 }
 
