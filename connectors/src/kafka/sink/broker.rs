@@ -49,6 +49,10 @@ const ABORT_CALL_TIMEOUT: Duration = Duration::from_millis(50);
 /// The longest time between two transactions of one producer. Gateways of clouds silently drop connections after 4 minutes.
 const MAX_IDLE_TIME: Duration = Duration::from_secs(200);
 
+/// The shortest time between two transactions of one producer. A broker answers a commit before it has finished it. It rejects
+/// the next transaction until then, and librdkafka repeats that only after 20 ms.
+const MIN_IDLE_TIME: Duration = Duration::from_millis(4);
+
 /// The most records that may still be on their way when the marker is sent.
 const MAX_RECORDS_BESIDE_MARKER: i32 = 2000;
 
@@ -480,6 +484,10 @@ impl DeliveryProgress {
 
 impl Instance for KafkaInstance {
     fn begin(&mut self) -> Result<(), CommitError> {
+        if let Some(early) = self.committed.and_then(|at| MIN_IDLE_TIME.checked_sub(at.elapsed())) {
+            self.wait(early);
+        }
+
         self.producer.begin_transaction().map_err(|error| self.unsure("can't begin", &error))?;
         self.transaction = Transaction::Open;
         Ok(())
