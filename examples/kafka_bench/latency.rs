@@ -3,6 +3,7 @@
 //! Records contain the time at which they were *scheduled* to be sent, so a stall anywhere shows in all records that it
 //! delays. All latencies are kept, so quantiles are exact. The rows without a job are the floor that Kafka sets.
 
+mod direct;
 mod disk;
 mod driver;
 mod dwell;
@@ -15,13 +16,15 @@ use super::table::{Score, Table, Target};
 use super::{Bench, INPUT, OUTPUT};
 use anyhow::Result;
 use clap::ValueEnum;
-use driver::drive;
+use direct::DirectEnds;
+use driver::{COARSE_TICK, FINE_TICK, drive};
 use flink::FlinkRelay;
 use relays::{BareRelay, CHECKPOINT_INTERVAL, JobRelay, Restores};
+use std::time::Duration;
 use values::Setup;
 
 /// The heading of the first column, as wide as its longest cell.
-const WHAT: &str = "what                                    ";
+const WHAT: &str = "what                                             ";
 
 const INSIDE_MEDIAN_MS: Target = Target::Below(0.5);
 
@@ -32,10 +35,12 @@ const ACKNOWLEDGED_P99_MS: Target = Target::Below(10.0);
 const WRITTEN_MEGABYTES_PER_SECOND: Target = Target::Below(10.0);
 const RESTORE_RATIO: Target = Target::Below(3.0);
 
-/// The time at the start of each run that is not measured. Flink needs more to compile its code, and so does the broker for
-/// its first transactions.
+/// The time at the start of each run that is not measured. Flink needs more to compile its code.
 const WARM_UP_SECONDS: u64 = 5;
 const JVM_WARM_UP_SECONDS: u64 = 60;
+
+/// The keys for each further second of it. A job first deletes the checkpoints of its growing state, which can stall the disk.
+const KEYS_PER_WARM_UP_SECOND: u64 = 500_000;
 
 /// A group of rows.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -44,8 +49,18 @@ pub enum Relay {
     BareTransactions,
     Memory,
     Rocksdb,
+    WithoutKafka,
     Flink,
 }
+
+/// The jobs that run with each size of state, and their parallelism.
+const JOBS: [(Relay, u32); 5] = [
+    (Relay::Memory, 1),
+    (Relay::Memory, 2),
+    (Relay::Rocksdb, 1),
+    (Relay::WithoutKafka, 1),
+    (Relay::WithoutKafka, 2),
+];
 
 /// The costs of one job's checkpoints.
 struct Checkpoints {
@@ -59,6 +74,9 @@ struct Checkpoints {
 pub fn run(bench: &Bench, score: &mut Score) -> Result<()> {
     let options = &bench.options;
     let measures = |relay| options.relays.is_empty() || options.relays.contains(&relay);
+    if options.broker_warm_up > 0 {
+        bare_transactions(bench, 2, options.broker_warm_up)?;
+    }
     if measures(Relay::AtLeastOnce) {
         at_least_once(bench, score)?;
     }
@@ -68,20 +86,25 @@ pub fn run(bench: &Bench, score: &mut Score) -> Result<()> {
          about 100 bytes of state, and each record sets a timer."
     );
     let table = Table::begin(&about, [WHAT, "p50", "p99", "max", "p50 < 40", "p99 < 100"]);
-    if measures(Relay::BareTransactions) {
-        empty_topics(bench)?;
-        let relay = BareRelay::with_transactions(bench)?;
-        let found = drive(bench, OUTPUT, JVM_WARM_UP_SECONDS)?;
-        add_row(&table, "a bare loop with transactions", found, Default::default());
-        relay.stop()?;
+    let mut syncs = Vec::new();
+    for loops in [1, 2].into_iter().filter(|_| measures(Relay::BareTransactions)) {
+        let (found, synced) = bare_transactions(bench, loops, WARM_UP_SECONDS)?;
+        add_row(
+            &table,
+            &format!("bare transactions, parallelism {loops}"),
+            found,
+            Default::default(),
+        );
+        syncs.push((format!("a bare sync beside bare transactions, {loops} at a time"), synced));
     }
 
     let mut checkpoints = Vec::new();
     for &keys in &options.keys {
-        for (relay, parallelism) in [(Relay::Memory, 1), (Relay::Memory, 2), (Relay::Rocksdb, 1)] {
+        for (relay, parallelism) in JOBS {
             if measures(relay) && (relay != Relay::Rocksdb || cfg!(feature = "rocksdb")) {
                 let setup = Setup { keys, parallelism, spills: relay == Relay::Rocksdb };
-                checkpoints.push(exactly_once(bench, setup, &table, score)?);
+                let direct = (relay == Relay::WithoutKafka).then(|| DirectEnds::new(bench));
+                checkpoints.push(exactly_once(bench, setup, direct, &table, score)?);
             }
         }
         if let Some(classpath) = options.flink_classpath.as_ref().filter(|_| measures(Relay::Flink))
@@ -90,7 +113,7 @@ pub fn run(bench: &Bench, score: &mut Score) -> Result<()> {
         }
     }
 
-    print_checkpoints(&checkpoints, score)?;
+    print_checkpoints(syncs, &checkpoints, score);
     print_restores(&checkpoints, score);
     Ok(())
 }
@@ -117,7 +140,7 @@ fn at_least_once(bench: &Bench, score: &mut Score) -> Result<()> {
     );
     let table = Table::begin(&about, [WHAT, "p50", "p99", "max", "inside, p50", "< 0.5"]);
     let mut measure = |name: &str, topic, goal: Option<Target>| -> Result<()> {
-        let found = drive(bench, topic, WARM_UP_SECONDS)?;
+        let found = drive(bench, topic, WARM_UP_SECONDS, FINE_TICK)?;
         let inside = dwell::take_times().map(|inside| inside.p50);
         let mark = inside.zip(goal).map(|(inside, goal)| score.judge(inside, goal));
         add_row(&table, name, found, [inside.map(rounded), mark].map(Option::unwrap_or_default));
@@ -142,21 +165,42 @@ fn at_least_once(bench: &Bench, score: &mut Score) -> Result<()> {
     Ok(())
 }
 
+/// Returns the latencies through so many bare loops, and the times of syncs on a machine that they keep busy.
+fn bare_transactions(
+    bench: &Bench,
+    loops: i32,
+    warm_up_seconds: u64,
+) -> Result<(Quantiles, Quantiles)> {
+    empty_topics(bench)?;
+    let start = |share| BareRelay::with_transactions(bench, share, loops);
+    let relays: Vec<BareRelay> = (0..loops).map(start).collect::<Result<_>>()?;
+
+    let (found, synced) = disk::with_syncs(|| drive(bench, OUTPUT, warm_up_seconds, COARSE_TICK))?;
+    relays.into_iter().try_for_each(BareRelay::stop)?;
+    Ok((found?, synced))
+}
+
 fn exactly_once(
     bench: &Bench,
     setup: Setup,
+    direct: Option<DirectEnds>,
     table: &Table<6>,
     score: &mut Score,
 ) -> Result<Checkpoints> {
     empty_topics(bench)?;
-    let job = JobRelay::exactly_once(bench, setup)?;
+    let job = JobRelay::exactly_once(bench, setup, direct.clone())?;
 
+    let warm_up = WARM_UP_SECONDS + setup.keys / KEYS_PER_WARM_UP_SECOND;
     let meter = disk::WriteMeter::start();
-    let (found, acknowledged) = job.with_acknowledgements(|| drive(bench, OUTPUT, WARM_UP_SECONDS));
+    let (found, acknowledged) =
+        job.with_acknowledgements(Duration::from_secs(warm_up), || match &direct {
+            Some(ends) => ends.drive(warm_up, bench.options.seconds),
+            None => drive(bench, OUTPUT, warm_up, COARSE_TICK),
+        });
     let megabytes_per_second = meter.megabytes_per_second();
 
     let found = found?;
-    let name = setup.to_string();
+    let name = if direct.is_some() { format!("{setup}, no Kafka") } else { setup.to_string() };
     let marks = [score.judge(found.p50, MEDIAN_MS), score.judge(found.p99, P99_MS)];
     add_row(table, &name, found, marks);
     Ok(Checkpoints {
@@ -171,7 +215,7 @@ fn on_flink(bench: &Bench, classpath: &str, keys: u64, table: &Table<6>) -> Resu
     for &interval in &bench.options.flink_intervals {
         empty_topics(bench)?;
         let _job = FlinkRelay::start(bench, classpath, keys, interval)?;
-        let found = drive(bench, OUTPUT, JVM_WARM_UP_SECONDS)?;
+        let found = drive(bench, OUTPUT, JVM_WARM_UP_SECONDS, COARSE_TICK)?;
         add_row(
             table,
             &format!("{keys} keys in Flink, every {interval} ms"),
@@ -182,21 +226,13 @@ fn on_flink(bench: &Bench, classpath: &str, keys: u64, table: &Table<6>) -> Resu
     Ok(())
 }
 
-fn print_checkpoints(jobs: &[Checkpoints], score: &mut Score) -> Result<()> {
+fn print_checkpoints(syncs: Vec<(String, Quantiles)>, jobs: &[Checkpoints], score: &mut Score) {
     let about = "The time from the start of a checkpoint to its last acknowledgement in ms, and the megabytes written per second.";
     let table = Table::begin(about, [WHAT, "p50", "p99", "MB/s", "p99 < 10", "MB/s < 10"]);
 
-    let floor = disk::time_syncs()?;
-    let [p50, p99] = [floor.p50, floor.p99].map(rounded);
-    table.row([
-        "a bare append and sync".to_owned(),
-        p50,
-        p99,
-        String::new(),
-        String::new(),
-        String::new(),
-    ]);
-
+    for (name, Quantiles { p50, p99, .. }) in syncs {
+        table.row([name, rounded(p50), rounded(p99), String::new(), String::new(), String::new()]);
+    }
     for Checkpoints { name, acknowledged, megabytes_per_second, .. } in jobs {
         let (p50, p99) = acknowledged.map_or((f64::NAN, f64::NAN), |found| (found.p50, found.p99));
         table.row([
@@ -208,7 +244,6 @@ fn print_checkpoints(jobs: &[Checkpoints], score: &mut Score) -> Result<()> {
             score.judge(*megabytes_per_second, WRITTEN_MEGABYTES_PER_SECOND),
         ]);
     }
-    Ok(())
 }
 
 fn print_restores(jobs: &[Checkpoints], score: &mut Score) {

@@ -46,8 +46,11 @@ struct Arguments {
     #[arg(long, value_name = "N", default_value_t = 3)]
     rounds: u32,
     /// Duration of each latency run in seconds
-    #[arg(long, value_name = "S", default_value_t = 20)]
+    #[arg(long, value_name = "S", default_value_t = 40)]
     seconds: u64,
+    /// Seconds of transactions before the latency runs, in which a new broker compiles its code
+    #[arg(long, value_name = "S", default_value_t = 180)]
+    broker_warm_up: u64,
     /// Records per second in each latency run
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
     rate: u64,

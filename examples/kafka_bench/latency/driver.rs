@@ -15,24 +15,33 @@ use tidegate::connectors::kafka::rdkafka::producer::{BaseRecord, Producer, Threa
 pub const PROMPT_FETCHES: [(&str, &str); 2] =
     [("fetch.wait.max.ms", "10"), ("fetch.min.bytes", "1")];
 
+/// The pauses of the producer between its bursts, which count as latency. The longer one leaves more of the cores to the broker.
+pub const FINE_TICK: Duration = Duration::from_micros(200);
+pub const COARSE_TICK: Duration = Duration::from_millis(2);
+
 /// Returns the number with which a record begins.
 pub fn number_of(record: &[u8]) -> u64 {
     record.first_chunk().copied().map_or(0, u64::from_be_bytes)
 }
 
-fn scheduled_time(number: u64, rate: u64) -> Duration {
+pub fn scheduled_time(number: u64, rate: u64) -> Duration {
     Duration::from_nanos(number * (1_000_000_000 / rate))
 }
 
 /// Writes to the input, and returns the times until the records are read from `topic`. Each must come once.
-pub fn drive(bench: &Bench, topic: &str, warm_up_seconds: u64) -> Result<Quantiles> {
+pub fn drive(
+    bench: &Bench,
+    topic: &str,
+    warm_up_seconds: u64,
+    tick: Duration,
+) -> Result<Quantiles> {
     let consumer = bare::consumer(bench, topic, Offset::Beginning, &PROMPT_FETCHES)?;
     let rate = bench.options.rate;
     let count = (warm_up_seconds + bench.options.seconds) * rate;
     let began = Instant::now();
     let bootstrap = bench.options.bootstrap.clone();
     let size = bench.options.size;
-    let sending = thread::spawn(move || send(&bootstrap, count, size, rate, began));
+    let sending = thread::spawn(move || send(&bootstrap, count, size, rate, tick, began));
 
     let mut latencies = vec![None; count as usize];
     for _ in 0..count {
@@ -50,7 +59,14 @@ pub fn drive(bench: &Bench, topic: &str, warm_up_seconds: u64) -> Result<Quantil
     Quantiles::of(measured.collect()).context("no record was received")
 }
 
-fn send(bootstrap: &str, count: u64, size: u64, rate: u64, began: Instant) -> Result<()> {
+fn send(
+    bootstrap: &str,
+    count: u64,
+    size: u64,
+    rate: u64,
+    tick: Duration,
+    began: Instant,
+) -> Result<()> {
     let producer: ThreadedProducer<_> = ClientConfig::new()
         .set("bootstrap.servers", bootstrap)
         // Otherwise the broker would spend most of its time on a request for each record.
@@ -62,7 +78,7 @@ fn send(bootstrap: &str, count: u64, size: u64, rate: u64, began: Instant) -> Re
     let mut payload = Vec::new();
     for number in 0..count {
         while let Some(early) = scheduled_time(number, rate).checked_sub(began.elapsed()) {
-            thread::park_timeout(early.max(Duration::from_micros(200)));
+            thread::park_timeout(early.max(tick));
         }
         payload.clear();
         bare::fill(&mut payload, number, size);

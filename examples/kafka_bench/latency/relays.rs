@@ -1,5 +1,6 @@
 //! The programs that copy the records from the input to the output: a bare loop, and jobs.
 
+use super::direct::DirectEnds;
 use super::driver::{PROMPT_FETCHES, number_of};
 use super::values::{ChangeValue, Setup, UID};
 use crate::quantiles::Quantiles;
@@ -13,14 +14,15 @@ use std::time::Instant;
 use tempfile::TempDir;
 use tidegate::RunningJob;
 use tidegate::checkpoint::{CheckpointStatus, LocalStorage, SavepointKind};
-use tidegate::connectors::Generator;
-use tidegate::connectors::kafka::rdkafka::Offset;
 use tidegate::connectors::kafka::rdkafka::config::ClientConfig;
+use tidegate::connectors::kafka::rdkafka::consumer::Consumer;
 use tidegate::connectors::kafka::rdkafka::message::Message;
 use tidegate::connectors::kafka::rdkafka::producer::{
     BaseProducer, BaseRecord, Producer, ThreadedProducer,
 };
+use tidegate::connectors::kafka::rdkafka::{Offset, TopicPartitionList};
 use tidegate::connectors::kafka::{ConsumerPreset, KafkaSink, KafkaSource};
+use tidegate::connectors::{FunctionSource, Generator, SourceContext, Transactional};
 use tidegate::engine::checkpoint::newest;
 use tidegate::engine::checkpoint::storage::checkpoint_folder;
 use tidegate::prelude::*;
@@ -31,6 +33,9 @@ pub const CHECKPOINT_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The pause between two looks at a job. Its history of checkpoints must outlast that.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The time that the sink, too, leaves the broker to finish a transaction.
+const MIN_PAUSE: Duration = Duration::from_millis(4);
 
 const CHECKPOINTS: &str = "checkpoints";
 
@@ -65,13 +70,20 @@ impl BareRelay {
         }))
     }
 
-    /// Starts a loop that gathers the records of each checkpoint interval and commits them. It saves nothing.
-    pub fn with_transactions(bench: &Bench) -> Result<Self> {
+    /// Starts a loop that gathers the records of each checkpoint interval and commits them. It saves nothing, and reads
+    /// one of so many `shares` of the partitions.
+    pub fn with_transactions(bench: &Bench, share: i32, shares: i32) -> Result<Self> {
         let consumer = bare::consumer(bench, INPUT, Offset::Beginning, &[])?;
+        let mut partitions = TopicPartitionList::new();
+        for partition in (share..bench.options.partitions).step_by(shares as usize) {
+            partitions.add_partition_offset(INPUT, partition, Offset::Beginning)?;
+        }
+        consumer.assign(&partitions)?;
+
         let producer: BaseProducer = ClientConfig::new()
             .set("bootstrap.servers", &bench.options.bootstrap)
             .set("linger.ms", "1")
-            .set("transactional.id", format!("bare-{}", std::process::id()))
+            .set("transactional.id", format!("bare-{}-{share}", std::process::id()))
             .set("delivery.report.only.error", "true")
             .create()?;
         producer.init_transactions(Bench::BROKER_TIMEOUT)?;
@@ -92,7 +104,8 @@ impl BareRelay {
                 producer.poll(Duration::ZERO);
             }
             producer.commit_transaction(Bench::BROKER_TIMEOUT)?;
-            thread::park_timeout(next_commit.saturating_duration_since(Instant::now()));
+            let rest = next_commit.saturating_duration_since(Instant::now());
+            thread::park_timeout(rest.max(MIN_PAUSE));
             Ok(())
         }))
     }
@@ -142,7 +155,7 @@ impl JobRelay {
     }
 
     /// Starts a job in which each record changes one of `keys` values, and waits until it has created them.
-    pub fn exactly_once(bench: &Bench, setup: Setup) -> Result<Self> {
+    pub fn exactly_once(bench: &Bench, setup: Setup, direct: Option<DirectEnds>) -> Result<Self> {
         let folder = tempfile::tempdir()?;
         let keys = setup.keys;
         let mut env = setup.create_env(folder.path());
@@ -157,13 +170,27 @@ impl JobRelay {
 
         let function = ChangeValue::default();
         let all_keys = env.source("keys", Generator::new(keys, |key| (key, None)));
-        env.source("records", source.build()?)
+        let records = match direct.clone() {
+            Some(mut ends) => {
+                let emit = move |context: &mut SourceContext<Vec<u8>>| ends.emit(context);
+                let source = FunctionSource::new(emit).unbounded().replayable();
+                env.source("records", source).parallelism(1).boxed()
+            }
+            None => env.source("records", source.build()?).boxed(),
+        };
+        let output = records
             .map(move |record| (key_hash(&number_of(&record)) % keys, Some(record)))
             .union(all_keys)
             .key_by(|(key, _)| *key)
             .process(function.clone())
             .uid(UID)
-            .sink("out", sink.build()?);
+            .parallelism(setup.parallelism)
+            .boxed();
+        if let Some(ends) = direct {
+            output.sink("out", Transactional::new(ends));
+        } else {
+            output.sink("out", sink.build()?);
+        }
 
         let job = env.start("latency")?;
         function.wait_for_keys(&job, keys)?;
@@ -200,17 +227,23 @@ impl JobRelay {
         }
     }
 
-    /// Runs a function. Also returns the times until the checkpoints that began meanwhile were acknowledged.
+    /// Runs a function. Also returns the times until the checkpoints that began after its warm-up were acknowledged.
     pub fn with_acknowledgements<R: Send>(
         &self,
+        warm_up: Duration,
         run: impl FnOnce() -> R + Send,
     ) -> (R, Option<Quantiles>) {
         let job = self.job.as_ref().expect("it runs until it is dropped");
         let history = || job.telemetry().checkpoints.latest().history;
-        let last_before = history().iter().map(|checkpoint| checkpoint.id).max();
 
         thread::scope(|scope| {
             let running = scope.spawn(run);
+            let began = Instant::now();
+            while began.elapsed() < warm_up {
+                thread::park_timeout(POLL_INTERVAL);
+            }
+
+            let last_before = history().iter().map(|checkpoint| checkpoint.id).max();
             let mut nanos = BTreeMap::new();
             while !running.is_finished() {
                 thread::park_timeout(POLL_INTERVAL);

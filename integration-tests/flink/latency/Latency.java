@@ -83,12 +83,10 @@ public class Latency {
     }
 
     static KafkaSink<byte[]> sink(ParameterTool options) {
-        SerializationSchema<byte[]> keys = record -> Arrays.copyOf(record, Long.BYTES);
-        SerializationSchema<byte[]> values = record -> record;
         var messages = KafkaRecordSerializationSchema.<byte[]>builder()
                 .setTopic(options.get("output"))
-                .setKeySerializationSchema(keys)
-                .setValueSerializationSchema(values);
+                .setKeySerializationSchema(new Prefix(Long.BYTES))
+                .setValueSerializationSchema(new Prefix(Integer.MAX_VALUE));
 
         return KafkaSink.<byte[]>builder()
                 .setBootstrapServers(options.get("broker"))
@@ -101,6 +99,14 @@ public class Latency {
                 // Each new transaction would otherwise wait 100 ms after it has looked for its coordinator.
                 .setProperty("retry.backoff.ms", "1")
                 .build();
+    }
+
+    /** Writes the first bytes of a record. Flink can't find the type of a lambda here. */
+    record Prefix(int length) implements SerializationSchema<byte[]> {
+        @Override
+        public byte[] serialize(byte[] bytes) {
+            return bytes.length <= length ? bytes : Arrays.copyOf(bytes, length);
+        }
     }
 
     /** Changes the value of a key and sets a timer. An empty record only creates the value. */
