@@ -3,6 +3,7 @@
 mod inspect;
 mod sweep;
 mod unknown_types;
+mod verify;
 
 use crate::table::{Table, bytes};
 use clap::{Args, Subcommand};
@@ -11,8 +12,6 @@ use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use sweep::Sweep;
 use tidegate::actors::checkpoint_storage::{Storage, folders, is_checkpoint, of_checkpoint, open};
-use tidegate::engine::checkpoint::incremental::verify_shared;
-use tidegate::engine::checkpoint::load::read_snapshot;
 use tidegate::engine::checkpoint::storage::{
     Listed, METADATA, checkpoints, join, parse_folder, read_metadata,
 };
@@ -20,7 +19,7 @@ use tidegate::engine::checkpoint::{
     BarrierKind, CheckpointError, CheckpointId, CheckpointMetadata, Stopped, stopped,
 };
 use tidegate::engine::time::Timestamp;
-use unknown_types::UnknownTypes;
+use verify::verify;
 
 /// The subcommands of `tidegate checkpoint`.
 #[derive(Subcommand)]
@@ -234,126 +233,4 @@ fn inspect(args: &LocationArgs) -> Result<Report, CheckpointError> {
         inspect::render(&found.location(), &metadata)
     };
     Ok(Report { text, good: true })
-}
-
-/// The result of the check of one file.
-struct Verified {
-    location: String,
-    length: u64,
-    problem: Option<CheckpointError>,
-}
-
-fn verify(all: &[Found], as_json: bool) -> Result<Report, CheckpointError> {
-    let mut files = Vec::new();
-    let mut unknown = Vec::new();
-    let mut incomplete = Vec::new();
-    for found in all {
-        if found.listed.complete {
-            unknown.extend(verify_checkpoint(found, &mut files));
-        } else {
-            incomplete.push(found.location());
-        }
-    }
-
-    let without_parameters = without_parameters(all);
-    let damaged: Vec<&Verified> = files.iter().filter(|file| file.problem.is_some()).collect();
-    let good = damaged.is_empty();
-    let complete = all.len() - incomplete.len();
-
-    let text = if as_json {
-        let files: Vec<Value> = files
-            .iter()
-            .map(|file| {
-                let problem = file.problem.as_ref().map(ToString::to_string);
-                json!({ "file": file.location, "bytes": file.length, "problem": problem })
-            })
-            .collect();
-        let unknown: Vec<Value> = unknown.iter().map(UnknownTypes::to_json).collect();
-        pretty(&json!({
-            "good": good, "complete": complete, "incomplete": incomplete, "files": files,
-            "unknown_types": unknown,
-            "without_parameters": without_parameters,
-        }))
-    } else {
-        let mut text = String::new();
-        for file in &files {
-            match &file.problem {
-                None => text += &format!("ok       {} ({})\n", file.location, bytes(file.length)),
-                Some(problem) => text += &format!("DAMAGED  {}: {problem}\n", file.location),
-            }
-        }
-        for location in &incomplete {
-            text += &format!(
-                "ignored  {location}: it was never completed, so no job resumes from it\n"
-            );
-        }
-        for location in &without_parameters {
-            text += &format!("older    {location}: {LACKS_PARAMETERS}\n");
-        }
-        text += &unknown_types::render(&unknown);
-
-        let names: Vec<&str> = damaged.iter().map(|file| file.location.as_str()).collect();
-        let count = files.len();
-        let sum = files.iter().map(|file| file.length).sum();
-        text += &match names.as_slice() {
-            [] => format!("intact: {complete} checkpoints, {count} files, {}\n", bytes(sum)),
-            names => format!("damaged: {} of {count} files: {}\n", names.len(), names.join(", ")),
-        };
-        text
-    };
-
-    Ok(Report { text, good })
-}
-
-const LACKS_PARAMETERS: &str = "it lacks the parameters of its operators, such as sizes of windows, so a change of them \
-    goes unnoticed; resume with the same ones, and the next checkpoint records them";
-
-/// Returns the locations of the checkpoints that earlier versions took.
-fn without_parameters(all: &[Found]) -> Vec<String> {
-    all.iter()
-        .filter(|found| found.metadata().is_ok_and(|metadata| metadata.parameters.is_none()))
-        .map(Found::location)
-        .collect()
-}
-
-/// Checks the files of a checkpoint. Returns its states with unknown types.
-fn verify_checkpoint(found: &Found, into: &mut Vec<Verified>) -> Vec<UnknownTypes> {
-    let storage = &found.storage;
-    let folder = &found.listed.folder;
-    let path = join(folder, METADATA);
-    let stored = storage.list(folder).unwrap_or_default();
-    let length = stored.iter().find(|file| file.path == path).map_or(0, |file| file.length);
-
-    let (metadata, problem) = match found.metadata() {
-        Ok(metadata) => (Some(metadata), None),
-        Err(error) => (None, Some(error)),
-    };
-    into.push(Verified { location: storage.location(&path), length, problem });
-    let Some(metadata) = metadata else {
-        return Vec::new();
-    };
-
-    for (folder, subtask) in metadata.subtasks_in(folder) {
-        into.push(Verified {
-            location: storage.location(&join(&folder, &subtask.file.path)),
-            length: subtask.file.length,
-            problem: read_snapshot(&**storage, &folder, subtask).err(),
-        });
-    }
-
-    for file in &metadata.shared {
-        let path = metadata.shared_path(folder, file);
-        let location = storage.location(&path);
-        // Several checkpoints may refer to the same file, or to different lengths of a log.
-        if into.iter().any(|known| known.location == location && known.length == file.length) {
-            continue;
-        }
-        into.push(Verified {
-            location,
-            length: file.length,
-            problem: verify_shared(&**storage, &path, file).err(),
-        });
-    }
-
-    UnknownTypes::find(&found.location(), &metadata)
 }
