@@ -110,9 +110,11 @@ LONG = [
         "regions::links::the_leader_stays",  # The simulation of Raft, and a slow copy.
         "regions::losses::jobs_that_cannot_move",  # The state machine, in regions/tests/moving.rs.
         "regions::losses::records_flow_elsewhere",  # The losses under a protected job, and behind a load balancer.
+        "regions::protection::a_job_resumes_from_the_copy_of",  # The copies of logs between folders.
         "regions::protection::an_unprotected_job_repeats",  # The state machine, in regions/tests/protecting.rs.
         "regions::returns::no_job_notices_an_upgrade",  # The upgrade of JobManagers without regions.
     ),
+    *integration("connectors", "s3::a_job_resumes_from_logs"),  # The model of logs, in a storage without appends.
     *integration("jobs", "joins::flights_meet_the_weather_of_their_hour"),  # The other joins, and random jobs.
     *integration(
         "kafka",
@@ -242,7 +244,7 @@ PARTS = [
     ),
     Part("timeouts", Stage.ALONE, TIMEOUTS, ["kafka"], paths=PACE, threads=3),
     Part("timing", Stage.ALONE, TIMING, ["kafka", "postgres"], paths=PACE, threads=1),
-    Part("long", Stage.LONG, LONG, ["kafka", "lake", "postgres"]),
+    Part("long", Stage.LONG, LONG, ["kafka", "lake", "postgres", "s3"]),
     Part("long-timing", Stage.LONG, LONG_TIMING, ["kafka", "lake", "postgres"], threads=1),
 ]
 

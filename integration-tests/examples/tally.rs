@@ -15,6 +15,7 @@ use tidegate::prelude::*;
 
 /// The consecutive numbers that have the same key, so that a transaction is a short list of ranges.
 const BLOCK: u64 = 100;
+const SMALL_BLOCK: u64 = 10;
 const KEYS: u64 = 8;
 
 /// The longest wait for the server.
@@ -31,6 +32,9 @@ struct Arguments {
     /// Kilobytes of additional state
     #[arg(long, default_value_t = 0)]
     kilobytes: u64,
+    /// Count the numbers under this many keys of a kilobyte, for logs of changes
+    #[arg(long)]
+    small_keys: Option<u64>,
     /// Also write the numbers into this folder
     #[arg(long)]
     files: Option<PathBuf>,
@@ -233,12 +237,65 @@ impl KeyedProcessFunction<u64, u64> for Count {
     }
 }
 
+/// Counts the numbers under many keys, which all exist from the start. Only a few of them change.
+#[derive(Clone)]
+struct CountSmall;
+
+/// A key, and its number. Without one, the key is only created.
+type Visit = (u64, Option<u64>);
+
+/// Returns one of the 80 keys that change in each round.
+fn small_key(number: u64) -> u64 {
+    number % (BLOCK * KEYS) / SMALL_BLOCK
+}
+
+impl KeyedProcessFunction<u64, Visit> for CountSmall {
+    type Out = Checked;
+    type State = ValueState<u64, (u64, Vec<u64>)>;
+
+    fn open(
+        &mut self,
+        states: &mut KeyedStates<u64>,
+        _: &mut OpenContext<'_>,
+    ) -> Result<Self::State> {
+        states.value("counts")
+    }
+
+    fn process<C: Collector<Checked>>(
+        &mut self,
+        counts: &mut Self::State,
+        cx: &ProcessContext<'_, u64>,
+        (key, number): Visit,
+        out: &mut C,
+    ) -> Result {
+        let Some(number) = number else {
+            counts.set(cx, (0, noise(key)));
+            return Ok(());
+        };
+
+        let before = counts.update(cx, |(count, _)| std::mem::replace(count, *count + 1));
+        let expected = number / (BLOCK * KEYS) * SMALL_BLOCK + number % SMALL_BLOCK;
+        out.collect(cx.timestamp(), (number, before == expected))
+    }
+}
+
 fn count(numbers: DataStream<u64, impl Upstream<Out = u64>>, arguments: &Arguments) -> Result {
-    let mut checked = numbers
-        .parallelism(1)
-        .key_by(|number| number / BLOCK % KEYS)
-        .process(Count { kilobytes: arguments.kilobytes / KEYS })
-        .boxed();
+    let numbers = numbers.parallelism(1);
+    let mut checked = match arguments.small_keys {
+        Some(keys) => numbers
+            .flat_map(move |number| {
+                let created = 0..if number == 0 { keys } else { 0 };
+                created.map(|key| (key, None)).chain([(small_key(number), Some(number))])
+            })
+            .parallelism(1)
+            .key_by(|(key, _)| *key)
+            .process(CountSmall)
+            .boxed(),
+        None => numbers
+            .key_by(|number| number / BLOCK % KEYS)
+            .process(Count { kilobytes: arguments.kilobytes / KEYS })
+            .boxed(),
+    };
 
     if let [broker, topic] = &arguments.kafka[..] {
         let sink = KafkaSink::json().bootstrap_servers(broker).topic(topic).exactly_once(topic);

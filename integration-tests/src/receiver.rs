@@ -137,7 +137,16 @@ impl Receiver {
     ///
     /// Panics outside of the test's network.
     pub fn start() -> Self {
-        let server = TcpListener::bind((address(TEST), 0)).expect("a free port");
+        Receiver::start_on(address(TEST).into())
+    }
+
+    /// Starts a server outside of the network of regions.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the address has no free port.
+    pub fn start_on(host: IpAddr) -> Self {
+        let server = TcpListener::bind((host, 0)).expect("a free port");
         let receiver = Receiver {
             address: server.local_addr().expect("it has one").to_string(),
             output: Arc::default(),
@@ -187,6 +196,20 @@ impl Receiver {
         let output = self.output();
         assert_eq!(output.wrong, 0, "the job's state is wrong");
         output.repeated
+    }
+
+    /// Waits until each key of the job has checked its state again.
+    ///
+    /// # Panics
+    ///
+    /// Panics if that state is wrong.
+    pub fn wait_for_each_key(&self) {
+        /// The numbers after which the job's keys repeat.
+        const ROUND: u64 = 800;
+
+        let end = self.output().end() + ROUND;
+        until("each key has had its turn", || self.output().complete() > end);
+        assert_eq!(self.output().wrong, 0, "the job's state is wrong");
     }
 }
 

@@ -4,12 +4,13 @@
 
 use integration_tests::ports;
 use integration_tests::processes::{ONE_AUTHORITY, Running, example, root, run_command};
+use integration_tests::receiver::Receiver;
 use integration_tests::s3_mock::{self, MockS3, Reaction};
 use integration_tests::servers;
 use integration_tests::tables::rows;
 use integration_tests::{PATIENCE, until};
 use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::net::{Ipv4Addr, TcpStream};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread;
@@ -130,6 +131,30 @@ fn a_job_goes_on_from_a_bucket_and_the_commands_look_into_it() {
     println!(
         "s3: a job was killed twice and went on from a bucket; list, inspect, verify and sweep agree"
     );
+}
+
+#[test]
+fn a_job_resumes_from_logs_in_a_bucket() {
+    let Some(server) = Server::start() else { return };
+    let host = Ipv4Addr::LOCALHOST.into();
+    let receiver = Receiver::start_on(host);
+    let folder = format!("s3://{BUCKET}/logs");
+
+    for parallelism in ["1", "1", "2"] {
+        let mut job = server.command(example("tally"));
+        job.args(["--server", &receiver.address, "--small-keys", "10000"]);
+        job.args(["--checkpoint-dir", &folder, "--checkpoint-interval", "100"]);
+        job.args(["--parallelism", parallelism, "--source-rate", "500", "--restore", "latest"]);
+
+        let running = Running(job.spawn().expect("it starts"));
+        assert_eq!(receiver.wait_for_progress(host), 0, "records came twice");
+        receiver.wait_for_each_key();
+        assert_eq!(receiver.wait_for_progress(host), 0, "records came twice");
+        drop(running);
+
+        let verified = run_command(&mut server.tidegate(&["checkpoint", "verify", &folder])).well();
+        assert!(verified.contains(".changes"), "{verified}");
+    }
 }
 
 /// Returns the number of complete checkpoints.

@@ -59,7 +59,7 @@ fn killed_at_random_moments() {
                 0..2 => 100 + dice.below(900),
                 _ => 1000 + dice.below(2500),
             };
-            let mut worker = Worker::start(&orders, folder.path(), parallelism, !last);
+            let mut worker = Worker::start_prompt(&orders, folder.path(), parallelism, !last);
             let until = if last { PATIENCE } else { Duration::from_millis(until) };
             match worker.live(until) {
                 Life::Ended(code, complaint) => {

@@ -27,6 +27,9 @@ const JOB: &str = "counts";
 /// Records per second and subtask, so that the process runs long enough to be killed.
 const RATE: f64 = 3000.0;
 
+/// The variable with the milliseconds between checkpoints.
+const INTERVAL: &str = "WORKER_INTERVAL";
+
 /// Short, so that a test can wait until it has expired.
 pub const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -52,6 +55,11 @@ impl Worker {
     /// Starts a process that restores the latest checkpoint. `held` limits its rate.
     pub fn start(orders: &Orders, folder: &Path, parallelism: u32, held: bool) -> Self {
         Worker::spawn(orders, folder, parallelism, held, &[])
+    }
+
+    /// Starts a process like [`Worker::start`], with a checkpoint every 20 ms.
+    pub fn start_prompt(orders: &Orders, folder: &Path, parallelism: u32, held: bool) -> Self {
+        Worker::spawn(orders, folder, parallelism, held, &[(INTERVAL, "20".to_owned())])
     }
 
     /// Starts a process that kills itself when it reaches a step for the `hit`th time.
@@ -146,7 +154,7 @@ impl Worker {
             .stdout(Stdio::null())
             .stderr(log);
         // Every second process has too little memory for an epoch, and so have those that die at a step.
-        let little = lives.is_multiple_of(2) || !more.is_empty();
+        let little = lives.is_multiple_of(2) || more.iter().any(|(name, _)| *name != INTERVAL);
         command.env("WORKER_MEMORY", (if little { 32 << 10 } else { 32 << 20 }).to_string());
         command.env("TIDEGATE_KAFKA", &orders.address);
         command.env("WORKER_SIGNS", folder);
@@ -240,7 +248,8 @@ fn the_worker() {
     let parallelism = told("WORKER_PARALLELISM").parse().expect("a number");
     let reemits = std::env::var("WORKER_REEMITS").is_ok_and(|reemits| reemits == "yes");
     let mut env = StreamEnv::with_parallelism(parallelism);
-    env.settings_mut().checkpoints = Some(CheckpointSettings::every(Duration::from_millis(200)));
+    let interval = Duration::from_millis(number(INTERVAL).unwrap_or(200));
+    env.settings_mut().checkpoints = Some(CheckpointSettings::every(interval));
     env.run_settings_mut().checkpointing = Some(checkpointing(reemits));
     let workers = number("TIDEGATE_CHAOS_WORKERS").map(|workers| workers as u32);
     env.run_settings_mut().workers =

@@ -17,10 +17,13 @@ use integration_tests::wan::Region::{self, East, West};
 use integration_tests::wan::{Wan, with_wan};
 use integration_tests::{PATIENCE, until};
 use rustix::process::Signal;
+use std::collections::HashMap;
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, SystemTime};
+use tidegate::checkpoint::LocalStorage;
+use tidegate::engine::checkpoint::{CheckpointStorage, log};
 
 const REGIONS: &str = "TIDEGATE__EXECUTION__CHECKPOINTING__REGIONS";
 const STANDBY_TIMEOUT: &str = "TIDEGATE__EXECUTION__CHECKPOINTING__STANDBY_TIMEOUT";
@@ -155,6 +158,29 @@ fn kafka_and_postgres_get_each_record_once_through_the_loss_of_a_region() {
              {most:.2?}, longest {longest:.2?}); no record was lost or repeated in Kafka or PostgreSQL"
         );
         assert!(most < limit("TIDEGATE_FAILOVER_MS", PATIENCE.as_secs()), "{times:?}");
+    });
+}
+
+#[test]
+fn a_job_resumes_from_the_copy_of_a_growing_log() {
+    with_wan(|wan| {
+        let regions = Regions::start(wan, &[QUICK_FAILOVER]);
+        let options = ["--small-keys", "4000", "--checkpoint-interval", "100"];
+        let job = submit(&regions, "never", &[&options[..], &["--source-rate", "300"]].concat());
+        wait_for_protection(&job);
+
+        let standby = LocalStorage::new(regions.disk(West).join("checkpoints"));
+        let mut first_lengths = HashMap::new();
+        until("the copy of a log has grown", || {
+            let files = standby.list("").expect("it is readable");
+            let mut logs = files.into_iter().filter(|file| file.path.ends_with(log::SUFFIX));
+            logs.any(|log| *first_lengths.entry(log.path).or_insert(log.length) < log.length)
+        });
+        job.wait_for_copy();
+
+        regions.lose(East);
+        assert_eq!(job.wait_for_output(West), 0);
+        job.receiver.wait_for_each_key();
     });
 }
 
