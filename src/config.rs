@@ -261,7 +261,8 @@ impl Config {
             value = (*word).to_owned();
         }
 
-        if let Err(reason) = check(key.kind, &value).and_then(|()| check_limits(key.name, &value)) {
+        // The limits of a setting say more than its kind.
+        if let Err(reason) = check_limits(key.name, &value).and_then(|()| check(key.kind, &value)) {
             return Err(ConfigError::Value {
                 origin: origin.to_owned(),
                 name: key.name.to_owned(),

@@ -24,7 +24,7 @@ pub(super) fn check_limits(name: &str, value: &str) -> Result<(), String> {
             (is_within(MemoryFractions::RANGE), "a number from 0.001 to 0.9")
         }
         "taskmanager.cpu.cores" => (is_within(0.01..=4096.0), "a number from 0.01 to 4096"),
-        "taskmanager.instances.max" => (is_within(1.0..=1000.0), "at most 1000"),
+        "taskmanager.instances.max" => (is_within(1.0..=1000.0), "a number from 1 to 1000"),
         "job.autoscaler.utilization.max"
         | "job.autoscaler.utilization.min"
         | "job.autoscaler.utilization.target" => (is_within(0.0..=1.0), "a number from 0 to 1"),
@@ -49,12 +49,12 @@ pub(super) fn check_limits(name: &str, value: &str) -> Result<(), String> {
             "a URL such as https://node1:6443",
         ),
         "cross-region.failover-delay" | "cross-region.region-timeout" => {
-            (time(value).is_some_and(|time| time.as_secs() >= 1), "at least 1 s")
+            (time(value).is_some_and(|time| time.as_secs() >= 1), "a time of at least 1 s")
         }
         "cross-region.health-check-interval"
         | "high-availability.heartbeat-interval"
         | "high-availability.instance-timeout" => {
-            (time(value).is_some_and(|time| time.as_millis() >= 100), "at least 100 ms")
+            (time(value).is_some_and(|time| time.as_millis() >= 100), "a time of at least 100 ms")
         }
         _ => return Ok(()),
     };

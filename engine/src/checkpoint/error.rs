@@ -108,7 +108,7 @@ pub enum CheckpointError {
     },
     /// The newest checkpoint can't be restored. An older one is only used if the user names it.
     #[error(
-        "the newest {what}, {newest} ({folder}), can't be restored: {cause}. {}", older(.others)
+        "the newest {what}, {newest} ({folder}), can't be restored: {cause}. {}", older(.others, .cause)
     )]
     NewestUnusable {
         /// The kind: a checkpoint, or the savepoint that ended the job.
@@ -151,9 +151,18 @@ fn written_by(writer: &str) -> String {
     }
 }
 
-pub(super) fn older(others: &[String]) -> String {
+pub(super) fn older(others: &[String], cause: &CheckpointError) -> String {
+    let is_of_log = matches!(
+        cause,
+        CheckpointError::Missing { path } | CheckpointError::Damaged { path, .. } if path.ends_with(super::log::SUFFIX)
+    );
+
     match others.first() {
         None => "No older one was found".to_owned(),
+        Some(next) if is_of_log => format!(
+            "Older checkpoints may share this log, so run `tidegate checkpoint verify {next}` first, or resume from a \
+             savepoint; either repeats or loses output"
+        ),
         Some(next) => format!(
             "Starting from an older one repeats or loses output, so you must choose it yourself: \
              --restore {next} is the next one"

@@ -108,7 +108,7 @@ impl RestoredOperator<'_> {
     fn unreadable(&self, error: CheckpointError) -> Error {
         match error {
             CheckpointError::Damaged { .. } if !self.older.is_empty() => {
-                Error::user(format_args!("{error}. {}", older(self.older)))
+                Error::user(format_args!("{error}. {}", older(self.older, &error)))
             }
             error => Error::user(error),
         }

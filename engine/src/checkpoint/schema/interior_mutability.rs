@@ -42,7 +42,7 @@ pub(crate) fn has_interior_mutability<T: StateValue>() -> bool {
     let search = CellSearch::default();
     search.visit(name);
     for opens_newtypes in [false, true] {
-        let cells = CellSearch { opens_newtypes, ..search.clone() };
+        let cells = Some(CellSearch { opens_newtypes, ..search.clone() });
         trace_with::<T>(Budget { cells, ..Budget::default() }, &mut drop);
     }
 

@@ -93,7 +93,7 @@ pub(super) struct Budget {
     pub cut: usize,
     /// The field that got the last made-up value, which is to blame if the type rejects what it got.
     pub last: Option<Rc<Offer>>,
-    pub cells: CellSearch,
+    pub cells: Option<CellSearch>,
 }
 
 /// The type can't be traced any further.

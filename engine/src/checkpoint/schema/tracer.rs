@@ -248,7 +248,7 @@ impl<'de> Deserializer<'de> for Tracer<'_, '_> {
         name: &'static str,
         visitor: V,
     ) -> Result<V::Value, Untraceable> {
-        if self.budget.cells.opens_newtypes {
+        if self.budget.cells.as_ref().is_some_and(|cells| cells.opens_newtypes) {
             return self.tuple(name, 1, visitor);
         }
         // A newtype is stored like the value in it.
@@ -391,7 +391,9 @@ impl Children<'_, '_> {
         let index = self.position.min(self.children.len().saturating_sub(1));
         self.position += 1;
         let node = self.children.get_mut(index).ok_or(Untraceable)?;
-        self.budget.cells.visit(type_name::<S::Value>());
+        if let Some(cells) = &self.budget.cells {
+            cells.visit(type_name::<S::Value>());
+        }
         seed.deserialize(Tracer { node, budget: self.budget }).map(Some)
     }
 }
@@ -462,7 +464,9 @@ impl<'de> VariantAccess<'de> for Tracer<'_, '_> {
             return Err(Untraceable);
         };
         let node = children.first_mut().ok_or(Untraceable)?;
-        self.budget.cells.visit(type_name::<S::Value>());
+        if let Some(cells) = &self.budget.cells {
+            cells.visit(type_name::<S::Value>());
+        }
         seed.deserialize(Tracer { node, budget: self.budget })
     }
 

@@ -38,7 +38,11 @@ impl Findings {
 
         let known = self.files.len();
         let unknown = verify_checkpoint(found, &mut self.files);
-        if self.files[known..].iter().any(|file| file.problem.is_some()) && was_deleted(found) {
+        let (missing, damaged): (Vec<_>, Vec<_>) = self.files[known..]
+            .iter()
+            .filter_map(|file| file.problem.as_ref())
+            .partition(|problem| matches!(problem, CheckpointError::Missing { .. }));
+        if damaged.is_empty() && !missing.is_empty() && was_deleted(found) {
             self.files.truncate(known);
             return self.incomplete.insert(0, found.location());
         }
@@ -58,8 +62,9 @@ pub(super) fn verify(all: &[Found], as_json: bool) -> Result<Report, CheckpointE
     let Findings { files, unknown, incomplete } = Findings::collect(all);
     let without_parameters = without_parameters(all);
     let damaged: Vec<&Verified> = files.iter().filter(|file| file.problem.is_some()).collect();
-    let good = damaged.is_empty();
     let complete = all.len() - incomplete.len();
+    let has_lost_all = complete == 0 && all.iter().any(|found| found.listed.complete);
+    let good = damaged.is_empty() && !has_lost_all;
 
     let text = if as_json {
         let files: Vec<Value> = files
@@ -97,6 +102,7 @@ pub(super) fn verify(all: &[Found], as_json: bool) -> Result<Report, CheckpointE
         let count = files.len();
         let sum = files.iter().map(|file| file.length).sum();
         text += &match names.as_slice() {
+            [] if has_lost_all => ALL_DELETED.to_owned(),
             [] => format!("intact: {complete} checkpoints, {count} files, {}\n", bytes(sum)),
             names => format!("damaged: {} of {count} files: {}\n", names.len(), names.join(", ")),
         };
@@ -105,6 +111,9 @@ pub(super) fn verify(all: &[Found], as_json: bool) -> Result<Report, CheckpointE
 
     Ok(Report { text, good })
 }
+
+const ALL_DELETED: &str = "unknown: the job has deleted each checkpoint before all of it was read; try again, or verify a \
+    savepoint\n";
 
 const LACKS_PARAMETERS: &str = "it lacks the parameters of its operators, such as sizes of windows, so a change of them \
     goes unnoticed; resume with the same ones, and the next checkpoint records them";
@@ -190,5 +199,10 @@ mod tests {
         storage.delete(LOG).unwrap();
         let text = verify(&listed, false).unwrap().text;
         assert!(text.contains("damaged: 1 of 3 files"), "{text}");
+
+        storage.delete("chk-2/_metadata").unwrap();
+        storage.delete("chk-3/_metadata").unwrap();
+        let report = verify(&listed, false).unwrap();
+        assert!(!report.good && report.text.ends_with(ALL_DELETED), "{}", report.text);
     }
 }
