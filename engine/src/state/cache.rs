@@ -11,6 +11,7 @@
 //! Then the snapshot copies entries from a view that later writes don't touch, or exports files that checkpoints share.
 //! Changes that would reach these files wait until the files are complete.
 
+mod dirty_buckets;
 mod gauge;
 mod pinned;
 mod slots;

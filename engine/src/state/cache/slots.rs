@@ -1,5 +1,6 @@
 //! The table of a write-back cache. Each slot also tracks its entry in the backing store.
 
+use super::dirty_buckets::DirtyBuckets;
 use super::gauge::Gauge;
 use super::pinned::Pinned;
 use super::store::WriteBackStore;
@@ -137,6 +138,7 @@ pub(crate) struct Slots<K, V> {
     pub table: HashTable<Slot<K, V>, HugePages>,
     pub layout: KeyLayout,
     pub dirty: usize,
+    dirty_buckets: DirtyBuckets,
     clock_hand: usize,
     /// The buckets before this one have been written back for the current snapshot.
     flushed: usize,
@@ -156,6 +158,7 @@ impl<K: Key, V: StateValue> Slots<K, V> {
             table: HashTable::default(),
             layout,
             dirty: 0,
+            dirty_buckets: DirtyBuckets::default(),
             clock_hand: 0,
             flushed: 0,
             added: 0,
@@ -208,6 +211,7 @@ impl<K: Key, V: StateValue> Slots<K, V> {
         if self.table.len() == self.table.capacity() {
             // The table grows, which moves the slots. The flush starts again; slots that it has written are skipped.
             self.flushed = 0;
+            self.dirty_buckets = DirtyBuckets::default();
         }
 
         self.table.insert_unique(hash, slot, |slot| key_hash(&slot.key)).bucket_index()
@@ -224,7 +228,10 @@ impl<K: Key, V: StateValue> Slots<K, V> {
             stored,
             stored_length: StoredLength::UNKNOWN,
         };
-        self.add_slot(hash, slot)
+
+        let bucket = self.add_slot(hash, slot);
+        self.dirty_buckets.add(bucket);
+        bucket
     }
 
     /// Prepares a slot for a change and returns it. If a snapshot still needs the old value, that is written first.
@@ -241,6 +248,7 @@ impl<K: Key, V: StateValue> Slots<K, V> {
         if slot.dirty != store.epoch {
             if slot.dirty == 0 {
                 self.dirty += 1;
+                self.dirty_buckets.add(bucket);
             } else if store.is_flushing() {
                 // The value was dirty at the barrier, and the flush has not reached it.
                 write_back(slot, self.layout, store, &mut self.groups)?;
@@ -271,35 +279,46 @@ impl<K: Key, V: StateValue> Slots<K, V> {
     /// `budget`. Returns `true` once all of them are added.
     pub fn flush(&mut self, store: &mut WriteBackStore, budget: &mut usize) -> Result<bool> {
         let end = self.table.num_buckets();
-        let first = self.flushed.min(end);
-        let until = first.saturating_add(budget.saturating_mul(VISITS_PER_COST)).min(end);
+        self.dirty_buckets.cover(end);
+        let max_visits = budget.saturating_mul(VISITS_PER_COST);
         // A write costs far more than a visit. A small budget still allows one, or the flush would never end.
         let max_writes = (*budget / WRITE_COST).max(1);
 
-        let mut bucket = first;
-        let mut writes_left = max_writes;
-        while bucket < until && writes_left > 0 {
-            if let Some(slot) = self.table.get_bucket_mut(bucket)
-                && slot.dirty != 0
-                && slot.dirty != store.epoch
-            {
-                write_back(slot, self.layout, store, &mut self.groups)?;
-                slot.dirty = 0;
-                self.dirty -= 1;
-                writes_left -= 1;
-                // The caller writes the batch before the store is read, so the empty slot is not needed any more.
-                if slot.value.is_none() {
-                    self.forget(bucket);
-                }
+        let mut visits = 0;
+        let mut writes = 0;
+        while self.flushed < end && visits < max_visits && writes < max_writes {
+            let clean = self.dirty_buckets.clean_from(self.flushed);
+            if clean == 0 {
+                writes += usize::from(self.flush_bucket(store, self.flushed)?);
             }
-            bucket += 1;
+            self.flushed += clean.max(1);
+            visits += 1;
         }
 
-        self.flushed = bucket;
-        let spent = (bucket - first) / VISITS_PER_COST
-            + (max_writes - writes_left).saturating_mul(WRITE_COST);
-        *budget = budget.saturating_sub(spent);
-        Ok(bucket == end)
+        *budget = budget.saturating_sub(visits / VISITS_PER_COST + writes * WRITE_COST);
+        Ok(self.flushed >= end)
+    }
+
+    /// Adds a slot to the write batch if it was dirty at the barrier, and returns `true` then.
+    #[inline]
+    fn flush_bucket(&mut self, store: &mut WriteBackStore, bucket: usize) -> Result<bool> {
+        let Some(slot) = self.table.get_bucket_mut(bucket).filter(|slot| slot.dirty != 0) else {
+            self.dirty_buckets.remove(bucket);
+            return Ok(false);
+        };
+        if slot.dirty == store.epoch {
+            return Ok(false);
+        }
+
+        write_back(slot, self.layout, store, &mut self.groups)?;
+        slot.dirty = 0;
+        self.dirty -= 1;
+        self.dirty_buckets.remove(bucket);
+        // The caller writes the batch before the store is read, so the empty slot is not needed any more.
+        if slot.value.is_none() {
+            self.forget(bucket);
+        }
+        Ok(true)
     }
 
     /// Adds all remaining slots that were dirty at the barrier to the write batch.
@@ -392,8 +411,9 @@ impl<K: Key, V: StateValue> Slots<K, V> {
     pub fn shrink(&mut self) {
         // With more slots, the table would keep its size, and a flush would start again in each turn.
         if self.table.len() * 32 < self.table.num_buckets() * 7 {
-            // The slots move, so both positions are void.
+            // The slots move, so all positions are void.
             self.flushed = 0;
+            self.dirty_buckets = DirtyBuckets::default();
             self.clock_hand = 0;
             self.table.shrink_to(self.table.len() * 2, |slot| key_hash(&slot.key));
         }

@@ -315,6 +315,24 @@ fn a_table_that_would_keep_its_size_does_not_restart_its_flush() {
 }
 
 #[test]
+fn a_flush_skips_the_slots_that_have_not_changed() {
+    let (mut cache, _) = cache(u64::MAX / 8);
+    let mut cost_after_changing = |keys: u16| {
+        (0..keys).for_each(|key| cache.set(key_hash(&key), key, 1).map(drop).expect("sets"));
+        cache.start_snapshot().expect("freezes");
+
+        let mut budget = 1 << 30;
+        assert!(cache.slots.flush(&mut cache.store, &mut budget).expect("flushes"));
+        assert_eq!(cache.slots.dirty, 0);
+        cache.abort_snapshot();
+        (1 << 30) - budget
+    };
+
+    assert!(cost_after_changing(50_000) > 50_000);
+    assert!(cost_after_changing(10) < 500);
+}
+
+#[test]
 fn texts_count_with_their_length_before_the_first_write_back() {
     let claim = StateMemory::new(1 << 20).claim();
     let mut cache = WriteBackCache::new(Box::new(MapBacking::default()), claim, GROUPS);
