@@ -7,6 +7,7 @@
 
 mod all;
 mod assigner;
+mod calendar;
 mod co_group;
 mod count;
 mod deadlines;
@@ -64,6 +65,8 @@ pub use triggers::{
 use crate::checkpoint::{Millis, StateParameters};
 use crate::error::Error;
 use crate::time::{Timestamp, millis};
+use crate::zone::Zone;
+use calendar::Calendar;
 use serde::ser::SerializeStruct;
 use serde::{Deserialize, Serialize, Serializer};
 use std::cmp::Ordering;
@@ -173,6 +176,9 @@ pub struct AlignedWindows {
     offset: i64,
     /// `true` if windows grow by `slide` until they have `size`.
     is_cumulative: bool,
+    /// `size` and `slide` count its positions.
+    calendar: Calendar,
+    unknown_zone: Option<&'static str>,
 }
 
 /// Windows of one size that follow each other without gaps or overlaps.
@@ -189,6 +195,14 @@ impl Tumbling {
     pub fn processing_time(size: Duration) -> AlignedWindows {
         Sliding::processing_time(size, size)
     }
+
+    /// Creates event-time windows of `count` months of the calendar. They are counted from January 1970, so 3 gives
+    /// quarters, and 12 gives years.
+    pub fn months(count: u32) -> AlignedWindows {
+        let calendar = Calendar { month_offset: Some(0), ..Calendar::default() };
+        let size = count.into();
+        AlignedWindows { size, slide: size, calendar, ..Tumbling::event_time(Duration::ZERO) }
+    }
 }
 
 /// Windows of one size that begin at regular intervals. They overlap if the interval is shorter
@@ -202,7 +216,15 @@ impl Sliding {
     pub fn event_time(size: Duration, slide: Duration) -> AlignedWindows {
         let size = millis(size);
         let slide = millis(slide);
-        AlignedWindows { time: TimeKind::Event, size, slide, offset: 0, is_cumulative: false }
+        AlignedWindows {
+            time: TimeKind::Event,
+            size,
+            slide,
+            offset: 0,
+            is_cumulative: false,
+            calendar: Calendar::default(),
+            unknown_zone: None,
+        }
     }
 
     /// Creates processing-time windows of length `size`, one every `slide`. `slide` must not be
@@ -250,10 +272,44 @@ impl AlignedWindows {
         self.offset_ms(millis(by))
     }
 
-    /// Shifts the windows by `by` milliseconds, or back if `by` is negative. With it, daily windows
-    /// can follow any time zone.
+    /// Shifts the windows by `by` milliseconds, or back if `by` is negative.
     pub fn offset_ms(mut self, by: i64) -> Self {
-        self.offset = by;
+        *self.calendar.month_offset.as_mut().unwrap_or(&mut self.offset) = by;
+        self
+    }
+
+    /// Makes the windows follow the clocks of a zone, such as `America/New_York` or `+05:30`.
+    ///
+    /// A record belongs to the windows of its local time. So a day may have 23 or 25 hours, and an hour that the clocks repeat is
+    /// one window. The bounds of a window are still instants: its first one, and the one after its last.
+    ///
+    /// ```
+    /// use tidegate::{prelude::*, testing};
+    ///
+    /// const HOUR: i64 = 3_600_000;
+    /// let noon_on_march_10 = 1_710_086_400_000;
+    /// let hours = testing::run(1, |env| {
+    ///     env.source("sales", Values::timestamped([(noon_on_march_10, 'a')]))
+    ///         .key_by(|shop| *shop)
+    ///         .window(Tumbling::event_time(Duration::from_hours(24)).in_zone("America/New_York"))
+    ///         .count()
+    ///         .map(|day| (day.window.end.millis() - day.window.start.millis()) / HOUR)
+    /// })?;
+    /// assert_eq!(hours.values(), [23]);
+    /// # Ok::<(), Error>(())
+    /// ```
+    pub fn in_zone(mut self, name: &str) -> Self {
+        let zone = Zone::named(name);
+        // This type is `Copy`, so it can't own the name. The job ends with the error anyway.
+        self.unknown_zone = zone.is_none().then(|| &*format!("{name:.80}").leak());
+        self.calendar.zone = zone.filter(|zone| !zone.is_utc());
+        self
+    }
+
+    /// Gives the results of keyed aggregates local times as their bounds, as SQL shows them.
+    #[doc(hidden)]
+    pub fn with_local_bounds(mut self) -> Self {
+        self.calendar.has_local_bounds = true;
         self
     }
 
@@ -265,6 +321,14 @@ impl AlignedWindows {
     /// Returns a sentence that describes an invalid size or slide, or `None` if the windows are
     /// valid.
     pub fn problem(&self) -> Option<String> {
+        if let Some(name) = self.unknown_zone {
+            return Some(format!(
+                "the time zone '{name}' is unknown; give a name such as America/New_York, or an offset such as +05:30"
+            ));
+        }
+        if self.size == 0 && self.calendar.month_offset.is_some() {
+            return Some("a window of 0 months holds nothing; give it at least 1".to_owned());
+        }
         if self.size <= 0 {
             return Some("a window of size 0 ms holds nothing; give it at least 1 ms".to_owned());
         }
@@ -295,14 +359,20 @@ impl AlignedWindows {
         let size = self.size.max(1);
         let slide = self.slide.clamp(1, size);
         if self.is_cumulative {
-            return SliceLayout::cumulative(size, slide, self.offset);
+            return SliceLayout::cumulative(size, slide, self.offset).on(self.calendar);
         }
-        SliceLayout::new(size, slide, self.offset)
+        SliceLayout::new(size, slide, self.offset).on(self.calendar)
     }
 
     fn parameters(&self) -> StateParameters {
+        if let Some(offset) = self.calendar.month_offset {
+            let parameters = self.calendar.parameters("windows of months");
+            return parameters.fixed("months", self.size).fixed("offset", Millis(offset));
+        }
         if self.is_cumulative {
-            return StateParameters::of_kind("cumulative windows")
+            return self
+                .calendar
+                .parameters("cumulative windows")
                 .fixed("time", self.time.name())
                 .fixed("step", Millis(self.slide))
                 .fixed("period", Millis(self.size))
@@ -312,7 +382,8 @@ impl AlignedWindows {
         // Offsets that differ by whole slides give the same windows.
         let offset = self.offset.rem_euclid(self.slide.max(1));
 
-        StateParameters::of_kind("time windows")
+        self.calendar
+            .parameters("time windows")
             .fixed("time", self.time.name())
             .fixed("size", Millis(self.size))
             .fixed("slide", Millis(self.slide))

@@ -131,7 +131,7 @@ impl<T: 'static, A: Aggregator<T>> PartialAggregation<T, A> {
             };
         }
 
-        let (first, last) = self.layout.span(number);
+        let (_, last) = self.layout.span(number);
         if last <= self.watermark {
             // The slice was sent before. Within the allowed lateness, the merging subtask adds the
             // record to it.
@@ -145,6 +145,7 @@ impl<T: 'static, A: Aggregator<T>> PartialAggregation<T, A> {
         }
         self.aggregator.add(&mut self.current, value);
 
+        let (first, last) = self.layout.span_around(number, at);
         self.number = number;
         self.first = first.0;
         self.length = (last.0.wrapping_sub(first.0) as u64).saturating_add(1);

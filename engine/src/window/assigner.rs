@@ -61,7 +61,7 @@ impl<T: 'static> WindowAssigner<T> for AlignedWindows {
     type DefaultEvictor = NoEvictor;
 
     fn assign(&self, _value: &T, at: Timestamp, windows: &mut Vec<TimeWindow>) -> Result {
-        if self.is_cumulative {
+        if self.is_cumulative || !self.calendar.is_plain() {
             windows.extend(self.layout().windows_of(at));
             return Ok(());
         }

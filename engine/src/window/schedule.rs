@@ -64,7 +64,11 @@ impl WindowSchedule {
         let unfired = self.layout.slices_of(self.next_window).start;
         let slice = slices.first_from(unfired)?;
         // Windows that end before the first record have nothing to emit.
-        Some(self.next_window.max(self.layout.first_window(slice)))
+        let window = self.next_window.max(self.layout.first_window(slice));
+        if self.layout.repeats_previous(window) {
+            return Some(window.max(self.layout.first_open(self.layout.completes(window))));
+        }
+        Some(window)
     }
 
     /// Computes the time of the next firing or cleanup.

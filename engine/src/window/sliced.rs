@@ -183,7 +183,7 @@ where
             None => {
                 // Records of the current slice skip the checks above, so no key may be ahead in it.
                 if no_key_ahead && !is_carried {
-                    self.slices.set_current(&self.schedule.layout, slice, index);
+                    self.slices.set_current(self.schedule.layout.span_around(slice, at), index);
                 }
                 Ok(())
             }

@@ -5,6 +5,7 @@
 //! divides it. Cumulative window `k` ends with slice `k`, and begins with the first slice of its period.
 
 use super::TimeWindow;
+use super::calendar::Calendar;
 use super::slices_state::{DroppedSlices, FiredWindows, PendingSliceSnapshot};
 use super::spilled::{Firing, SpilledSlices};
 use crate::checkpoint::{Key, Millis, SavedParameters, StateValue};
@@ -23,19 +24,21 @@ pub struct SliceLayout {
     slide: i64,
     /// Start of a window, in `0..slide`, or of a period.
     offset: i64,
-    /// Length of a slice in milliseconds.
+    /// Length of a slice.
     step: i64,
     per_window: i64,
     per_slide: i64,
     /// The number of windows that share their start: 1 unless they are cumulative.
     per_period: i64,
+    /// All lengths count its positions.
+    calendar: Calendar,
 }
 
 fn gcd(a: i64, b: i64) -> i64 {
     if b == 0 { a } else { gcd(b, a % b) }
 }
 
-fn clamped(millis: i128) -> i64 {
+pub(super) fn clamped(millis: i128) -> i64 {
     millis.clamp(i64::MIN.into(), i64::MAX.into()) as i64
 }
 
@@ -53,6 +56,7 @@ impl SliceLayout {
             per_window: size / step,
             per_slide: slide / step,
             per_period: 1,
+            calendar: Calendar::default(),
         }
     }
 
@@ -65,15 +69,24 @@ impl SliceLayout {
         }
     }
 
+    pub(super) fn on(self, calendar: Calendar) -> Self {
+        SliceLayout { calendar, ..self }
+    }
+
     /// Returns the layout of the windows that have saved these parameters.
     pub(crate) fn from_parameters(saved: &SavedParameters) -> Option<Self> {
         let millis = |name: &str| Some(Millis::parse(saved.get(name)?)?.0);
         let length = |name| millis(name).filter(|length| *length > 0);
 
-        Some(match length("period") {
-            Some(period) => SliceLayout::cumulative(period, length("step")?, millis("offset")?),
-            None => SliceLayout::new(length("size")?, length("slide")?, millis("offset")?),
-        })
+        let months = saved.get("months").and_then(|months| months.parse().ok());
+        let layout = match (months, length("period")) {
+            (Some(months @ 1..), _) => SliceLayout::new(months, months, 0),
+            (_, Some(period)) => {
+                SliceLayout::cumulative(period, length("step")?, millis("offset")?)
+            }
+            _ => SliceLayout::new(length("size")?, length("slide")?, millis("offset")?),
+        };
+        Some(layout.on(Calendar::from_parameters(saved)?))
     }
 
     /// Returns the number of earlier windows with the same start.
@@ -89,13 +102,28 @@ impl SliceLayout {
     /// Returns the slice that contains a timestamp.
     pub fn slice_of(&self, at: Timestamp) -> i64 {
         // The last number is never used, so that each slice has a next one.
-        at.0.saturating_sub(self.offset).div_euclid(self.step).min(i64::MAX - 1)
+        self.calendar
+            .position_at(at)
+            .saturating_sub(self.offset)
+            .div_euclid(self.step)
+            .min(i64::MAX - 1)
     }
 
     /// Returns the first and the last timestamp of a slice.
     pub fn span(&self, slice: i64) -> (Timestamp, Timestamp) {
+        let [first, last] = self.positions_of_slice(slice);
+        (self.calendar.first_instant(first), self.calendar.last_instant(last))
+    }
+
+    /// Returns the part of that span around `at` that has no other slice. A slice in a repeated hour has two such parts.
+    pub(super) fn span_around(&self, slice: i64, at: Timestamp) -> (Timestamp, Timestamp) {
+        self.calendar.run_around(at, self.positions_of_slice(slice))
+    }
+
+    /// Returns the first and the last position of a slice.
+    fn positions_of_slice(&self, slice: i64) -> [i64; 2] {
         let first = i128::from(slice) * i128::from(self.step) + i128::from(self.offset);
-        (Timestamp(clamped(first)), Timestamp(clamped(first + i128::from(self.step) - 1)))
+        [first, first + i128::from(self.step) - 1].map(clamped)
     }
 
     /// Returns the first window that contains a slice.
@@ -122,15 +150,31 @@ impl SliceLayout {
 
     /// Returns the start and end of a window.
     pub fn window(&self, window: i64) -> TimeWindow {
+        let Range { start, end } = self.positions_of_window(window);
+        let calendar = &self.calendar;
+        if calendar.zone.is_none() || calendar.has_local_bounds {
+            return TimeWindow::new(calendar.first_local(start), calendar.first_local(end));
+        }
+        TimeWindow::new(calendar.first_instant(start), self.completes(window).0.saturating_add(1))
+    }
+
+    fn positions_of_window(&self, window: i64) -> Range<i64> {
         let start = i128::from(window) * i128::from(self.slide) + i128::from(self.offset);
         let end = start + i128::from(self.size);
         let earlier = i128::from(self.place_in_period(window) * self.step);
-        TimeWindow::new(clamped(start - earlier), clamped(end))
+        clamped(start - earlier)..clamped(end)
+    }
+
+    /// Returns `true` for a cumulative window that has only grown by a time which the clocks skip.
+    pub(super) fn repeats_previous(&self, window: i64) -> bool {
+        self.calendar.zone.is_some()
+            && self.place_in_period(window) > 0
+            && self.window(window) == self.window(window.saturating_sub(1))
     }
 
     /// Returns the last timestamp of a window. It is complete when time reaches it.
     pub fn completes(&self, window: i64) -> Timestamp {
-        self.window(window).max_timestamp()
+        self.calendar.last_instant(self.positions_of_window(window).end.saturating_sub(1))
     }
 
     /// Returns the time at which a window is dropped, `lateness` ms after it is complete.
@@ -144,14 +188,16 @@ impl SliceLayout {
         if watermark == Timestamp::MAX {
             return i64::MAX;
         }
-        let beyond = i128::from(watermark.0) + 1 - i128::from(self.size) - i128::from(self.offset);
+        let lowest = self.calendar.lowest_from(Timestamp(watermark.0 + 1));
+        let beyond = i128::from(lowest) - i128::from(self.size) - i128::from(self.offset);
         clamped(beyond.div_euclid(i128::from(self.slide)) + 1)
     }
 
     /// Returns the windows that contain a timestamp, in order.
     pub fn windows_of(self, at: Timestamp) -> impl Iterator<Item = TimeWindow> {
         let slice = self.slice_of(at);
-        (self.first_window(slice)..=self.last_window(slice)).map(move |k| self.window(k))
+        let windows = self.first_window(slice)..=self.last_window(slice);
+        windows.filter(move |k| !self.repeats_previous(*k)).map(move |k| self.window(k))
     }
 }
 
@@ -224,11 +270,10 @@ impl<K: Hash + Eq, V> Slices<K, V> {
         within.then_some(self.current_index)
     }
 
-    /// Makes the slice `number` the current one; `index` is its index in the ring.
-    pub fn set_current(&mut self, layout: &SliceLayout, number: i64, index: usize) {
+    /// Makes a slice the current one for the times from `first` to `last`; `index` is its index in the ring.
+    pub fn set_current(&mut self, (first, last): (Timestamp, Timestamp), index: usize) {
         self.forget_current();
 
-        let (first, last) = layout.span(number);
         let length = (last.0.wrapping_sub(first.0) as u64).saturating_add(1);
         self.first = first.0;
         self.current_index = index;

@@ -24,13 +24,15 @@ const fn ms(n: u64) -> Duration {
 }
 
 /// Creates a harness that counts records per key. The records are their keys.
-fn counting(spec: AlignedWindows, lateness: u64) -> Harness {
+pub(super) fn counting(spec: AlignedWindows, lateness: u64) -> Harness {
     let windows = SlicedWindows::new(spec, Count).allowed_lateness(ms(lateness));
     OperatorHarness::keyed(windows, |key: &u64| *key)
 }
 
 /// Returns the results since the last call, sorted: `(start, end, key, count)`.
-fn results<Op>(harness: &mut OperatorHarness<u64, Keyed<u64, u64>, Op>) -> Vec<(i64, i64, u64, u64)>
+pub(super) fn results<Op>(
+    harness: &mut OperatorHarness<u64, Keyed<u64, u64>, Op>,
+) -> Vec<(i64, i64, u64, u64)>
 where
     Op: Operator<Keyed<u64, u64>, Out = Windowed<u64, u64>>,
 {
