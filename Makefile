@@ -3,7 +3,7 @@
 # Builds with all features go to a cache outside the checkout, so that a fresh clone need not compile RocksDB again.
 # `make demo` and `cargo` by hand share ./target instead. A CARGO_TARGET_DIR of your own wins everywhere.
 CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)
-ALL_FEATURES := install install-sql sql-programs test-sql chaos-sql sql-suites bench-sql manual pictures check test test-slow doc-examples sim valgrind chaos chaos-jobs chaos-kafka chaos-cluster chaos-life chaos-lakes chaos-formats chaos-changes lake-upkeep demo-changes bench-changes demo-lake parquet-files bench-parquet backlog failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-real bench-latency bench-flink bench-workers worker-memory growth growth-keys growth-cluster handover-gap autoscale lint docs format clippy page test-long house-rules deny advisories package semver upgrade-test dist dist-check dist-test
+ALL_FEATURES := install install-sql sql-programs test-sql chaos-sql sql-suites sql-scripts sql-runs bench-sql manual pictures check test test-slow doc-examples sim valgrind chaos chaos-jobs chaos-kafka chaos-cluster chaos-life chaos-lakes chaos-formats chaos-changes lake-upkeep demo-changes bench-changes demo-lake parquet-files bench-parquet backlog failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-real bench-latency bench-flink bench-workers worker-memory growth growth-keys growth-cluster handover-gap autoscale lint docs format clippy page test-long house-rules deny advisories package semver upgrade-test dist dist-check dist-test
 $(ALL_FEATURES): export CARGO_TARGET_DIR := $(or $(CARGO_TARGET_DIR),$(CACHE)/tidegate/target)
 
 # RocksDB is linked as its project has compiled it, where that can be had; otherwise cargo compiles it.
@@ -134,6 +134,7 @@ SQL_UNITS := --profile ci --package tidegate-sql --package integration-tests --l
 SQL_TESTS = HYPOTHESIS_STORAGE_DIRECTORY=$(CARGO_TARGET_DIR)/hypothesis TIDEGATE_PROGRAMS=$(CARGO_TARGET_DIR)/ci PYTHONPYCACHEPREFIX=$(CARGO_TARGET_DIR)/python
 SQL_PYTHON = "$$(.ci/tool python sql-tests duckdb 'confluent-kafka~=2.16.0' 'openapi-python-client~=0.26.0' 'schemathesis~=4.3.0')/python"
 OUTSIDE = '$(or $($1),$(error name a copy of $2 outside this checkout: $1=path))'
+SQL_CORPORA = $(call OUTSIDE,CORPORA,the repositories in integration-tests/sql/corpora.py)
 
 sql-programs: setup
 	cargo build $(ALL) --exclude engine-docs --bins --example long_haul --example own_functions --example nexmark --example bottlenecks --example large_key
@@ -148,8 +149,15 @@ chaos-sql: sql-programs ## Compare QUERIES=n random queries with DuckDB, through
 
 sql-suites: sql-programs ## Renew Flink's answers, and run the queries in NEXMARK=path and SQLLOGICTEST=path
 	$(SQL_TESTS) python3 integration-tests/sql/test_functions.py
+	$(SQL_TESTS) python3 integration-tests/sql/test_like_flink.py
 	$(SQL_TESTS) $(SQL_PYTHON) integration-tests/sql/nexmark.py $(call OUTSIDE,NEXMARK,nexmark/nexmark)
 	$(SQL_TESTS) python3 integration-tests/sql/sqllogictest.py $(call OUTSIDE,SQLLOGICTEST,gregrahn/sqllogictest)
+
+sql-scripts: sql-programs ## Check the public scripts in CORPORA=path, and print the share that passes and the obstacles
+	$(SQL_TESTS) python3 integration-tests/sql/public_scripts.py $(SQL_CORPORA)
+
+sql-runs: sql-programs ## Run the cookbook's recipes in CORPORA=path, and compare TPC-H with DuckDB
+	$(SQL_TESTS) "$$(.ci/tool python tpch duckdb 'tpchgen-cli~=2.0')/python" integration-tests/sql/public_runs.py $(SQL_CORPORA)
 
 s3: setup ## Test checkpoints in S3 against a server of this machine (moto, installed into the cache)
 	@TEST=s3:: $(LOOP) test

@@ -97,11 +97,11 @@ def applied(output: Path) -> Rows:
 
 
 class Flink:
-    def __init__(self, *java_options: str) -> None:
+    def __init__(self, *java_options: str, main: str = "Statements") -> None:
         home = subprocess.check_output([ROOT / ".ci/flink"], text=True).strip()
         classes = f"{home}/lib/*:{WORK.name}"
-        subprocess.run(["javac", "-proc:none", "-cp", classes, "-d", WORK.name, HERE / "Statements.java"], check=True)
-        java = ["java", "-Xmx6g", *java_options, "-XX:+UseParallelGC", "-Dfile.encoding=UTF-8", "-cp", classes, "Statements"]
+        subprocess.run(["javac", "-proc:none", "-cp", classes, "-d", WORK.name, HERE / f"{main}.java"], check=True)
+        java = ["java", "-Xmx6g", *java_options, "-XX:+UseParallelGC", "-Dfile.encoding=UTF-8", "-cp", classes, main]
         self.process = subprocess.Popen(java, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 
     def run(self, script: str) -> float:
