@@ -132,6 +132,19 @@ impl Config {
         ConfigError::join(errors).map_or(Ok(config), Err)
     }
 
+    /// Returns the settings for a job in this process.
+    #[doc(hidden)]
+    pub fn of_process() -> Result<Self, ConfigError> {
+        // All processes of a job must build the same graph, so those on a cluster ignore their machine's configuration.
+        if std::env::var_os(SETTINGS_VARIABLE).is_some() { Self::of_job() } else { Self::load() }
+    }
+
+    /// Overrides one setting. Errors name its `origin`.
+    #[doc(hidden)]
+    pub fn replace(&mut self, name: &str, value: &str, origin: &str) -> Result<(), ConfigError> {
+        self.set(find(name, origin)?, value, origin)
+    }
+
     /// Returns the settings of a job's process on a cluster, which are those of the program that submitted the job.
     pub(crate) fn of_job() -> Result<Self, ConfigError> {
         let text = std::env::var(SETTINGS_VARIABLE).unwrap_or_default();

@@ -131,7 +131,22 @@ impl StreamEnv {
     /// ```
     pub fn new(mut args: EnvArgs) -> Self {
         // A job inside another program must not depend on the configuration of the machine.
-        let config = if args.is_command_line() { configure(&mut args) } else { Config::default() };
+        let config = if args.is_command_line() {
+            configure(&mut args, Config::of_process())
+        } else {
+            Config::default()
+        };
+        StreamEnv::of_complete(args, config)
+    }
+
+    /// Creates an environment for a command line, with another configuration than that of the process.
+    #[doc(hidden)]
+    pub fn with_config(mut args: EnvArgs, config: Config) -> Self {
+        let config = configure(&mut args, Ok(config));
+        StreamEnv::of_complete(args, config)
+    }
+
+    fn of_complete(args: EnvArgs, config: Config) -> Self {
         StreamEnv {
             graph: empty_graph(&args, &config),
             earlier_plan: None,

@@ -19,6 +19,7 @@
 //! | `.../dead-letters`, `.../dead-letters/retry` | the rejected records by reason; a POST retries those that wait in a folder |
 //! | `.../metrics` | the names of all metrics, with the values of those in `get` |
 //! | `.../scripts` | the SQL that defines the job |
+//! | `.../explanations` | the output of `EXPLAIN` for that SQL |
 //! | `.../state`, `.../state/{uid}/{name}` | all states; the entries of a `key` in one of them, or any `limit` entries |
 //! | `.../observe` | the raw counters of all subtasks |
 //! | `/tidegate/v1/internal/masters/{job}/checkpoints/{id}` | on a cluster, a checkpoint for another region |

@@ -1,13 +1,11 @@
 //! The settings of a job and its run, from options, configuration and environment variables.
 
 use super::args::EnvArgs;
-use crate::config::{Config, DEFAULT_STANDBY_TIMEOUT, values};
+use crate::config::{Config, ConfigError, DEFAULT_STANDBY_TIMEOUT, values};
 use std::env;
 use std::time::Duration;
 use tidegate_actors::checkpointing::DiscardAfter;
-use tidegate_actors::cluster_client::{
-    PARALLELISM_VARIABLE, ProtectionSettings, SETTINGS_VARIABLE,
-};
+use tidegate_actors::cluster_client::{PARALLELISM_VARIABLE, ProtectionSettings};
 use tidegate_actors::http::HttpSettings;
 use tidegate_actors::progress::ProgressMode;
 use tidegate_actors::remote::WorkerSettings;
@@ -22,12 +20,9 @@ const CHECK_GRAMMAR: &str = "TIDEGATE_CHECK_GRAMMAR";
 const CHECK_WIRE: &str = "TIDEGATE_CHECK_WIRE";
 
 /// Adds the configuration to the options of a program with a command line. Exits if either is invalid, as clap does.
-pub(super) fn configure(args: &mut EnvArgs) -> Config {
+pub(super) fn configure(args: &mut EnvArgs, loaded: Result<Config, ConfigError>) -> Config {
     let reject = |kind, text: String| -> ! { clap::Error::raw(kind, text).exit() };
 
-    // All processes of a job must build the same graph, so those on a cluster ignore their machine's configuration.
-    let loaded =
-        if env::var_os(SETTINGS_VARIABLE).is_some() { Config::of_job() } else { Config::load() };
     let config =
         loaded.and_then(|config| args.complete(&config).map(|()| config)).unwrap_or_else(|error| {
             reject(clap::error::ErrorKind::ValueValidation, format!("{error}\n"))

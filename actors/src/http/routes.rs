@@ -59,7 +59,8 @@ pub(super) fn routes(config: &mut web::ServiceConfig) {
                 .route("/dead-letters", get().to(dead_letters::list))
                 .route(dead_letters::RETRY, web::post().to(dead_letters::retry))
                 .route("/metrics", get().to(chart::metrics))
-                .route("/scripts", get().to(scripts)),
+                .route("/scripts", get().to(scripts))
+                .route("/explanations", get().to(explanations)),
         );
 }
 
@@ -154,6 +155,12 @@ async fn checkpoints(id: Path<String>, telemetry: Data<Telemetry>) -> HttpRespon
 
 async fn observe(id: Path<String>, telemetry: Data<Telemetry>) -> HttpResponse {
     of_job(&id, &telemetry, |telemetry| HttpResponse::Ok().json(telemetry.observe()))
+}
+
+async fn explanations(id: Path<String>, telemetry: Data<Telemetry>) -> HttpResponse {
+    of_job(&id, &telemetry, |telemetry| {
+        HttpResponse::Ok().json(&telemetry.job.views().explanations)
+    })
 }
 
 async fn scripts(id: Path<String>, telemetry: Data<Telemetry>) -> HttpResponse {

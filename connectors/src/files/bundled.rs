@@ -52,6 +52,12 @@ impl<F, P> PartitionedFileSink<F, P> {
         }
     }
 
+    /// Sets all levels of folders at once, for a number of them that is only known at run time.
+    #[doc(hidden)]
+    pub fn with_levels<N>(self, levels: Vec<N>) -> PartitionedFileSink<F, Vec<N>> {
+        PartitionedFileSink { format: self.format, partitioner: levels, output: self.output }
+    }
+
     /// Writes the files at each multiple of this time on the clock. The default is 10 minutes.
     pub fn roll_every(mut self, every: Duration) -> Self {
         self.output.limits.every = every;

@@ -13,6 +13,8 @@ use std::sync::Arc;
 pub struct Views {
     /// The scripts of SQL that define it, without their secrets.
     pub scripts: Vec<String>,
+    /// The output of `EXPLAIN` for each of them.
+    pub explanations: Vec<String>,
     /// Phrases of advice for Rust, each with its replacement.
     pub advice: &'static [(&'static str, &'static str)],
     /// The views of the records that operators emit. Each also holds for later operators of the same vertex.

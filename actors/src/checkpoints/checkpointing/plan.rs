@@ -21,8 +21,8 @@ impl Checkpointing {
         }
 
         tracing::warn!(
-            "the job keeps the plan of its saved state, in which a join lacks a key and compares more rows than it needs to; \
-             a new job without that state gets a faster plan"
+            "the job keeps the plan of its saved state, in which a join lacks a key and compares more rows than it needs to, \
+             or files lack the folders of their partitions; a new job without that state gets the present plan"
         );
         Ok(earlier.clone())
     }

@@ -95,6 +95,8 @@ pub(crate) const ROUTES: &[Entry] = routes! {
     GET(Read) "/tidegate/v1/jobs/{job}/metrics" => forward_to_master, answers::<BTreeMap<String, ChartMetric>>(), asks::<Wanted>();
     /// Returns the SQL that defines a running job, without its secrets.
     GET(Read) "/tidegate/v1/jobs/{job}/scripts" => forward_to_master, answers::<Vec<String>>();
+    /// Returns the output of `EXPLAIN` for each script of a running job.
+    GET(Read) "/tidegate/v1/jobs/{job}/explanations" => forward_to_master, answers::<Vec<String>>();
     /// Lists the states with their types, if the job allows it.
     GET(Read) "/tidegate/v1/jobs/{job}/state" => forward_state_query, answers::<Vec<StateDescription>>();
     /// Returns the entries of a `key` in a state, or any `limit` entries, if the job allows it.

@@ -36,6 +36,12 @@ impl<T, P: Partitioner<T>, N: Fn(&T) -> String + Clone + Send + Sync + 'static> 
     }
 }
 
+impl<T, N: Fn(&T) -> String + Clone + Send + Sync + 'static> Partitioner<T> for Vec<N> {
+    fn append_folders(&self, record: &T, path: &mut String) -> Result<(), String> {
+        self.iter().try_for_each(|folder| append_folder(&folder(record), path))
+    }
+}
+
 fn append_folder(name: &str, path: &mut String) -> Result<(), String> {
     let start = path.len();
     let (column, value) = match name.split_once('=') {

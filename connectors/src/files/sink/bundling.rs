@@ -37,7 +37,9 @@ impl<E: Clone> FileSink<E> {
         is_object(&self.path).then(|| self.bundled())
     }
 
-    fn bundled(&self) -> PartitionedFileSink<TextOut<E>> {
+    /// Returns a sink with the same options whose parts span checkpoints.
+    #[doc(hidden)]
+    pub fn bundled(&self) -> PartitionedFileSink<TextOut<E>> {
         let mut output = Output {
             overwrite: self.overwrite,
             outage_timeout: self.outage_timeout,

@@ -405,6 +405,15 @@ impl<T: DeserializeOwned + 'static> Format for Csv<T> {
         if record.is_empty() {
             return Ok(None);
         }
+        if self.options.has_comments && record.starts_with(b"#") {
+            // Records are cut before they are read, so a quote in a comment may have swallowed rows.
+            let reason = "a quote in this comment is not closed in its line; remove it";
+            return if record.contains(&b'\n') {
+                Err(Bad::Record(reason.to_owned()))
+            } else {
+                Ok(None)
+            };
+        }
 
         match self.read(record) {
             Err(_) if self.is_blank(record) => Ok(None),

@@ -15,6 +15,7 @@ pub(super) struct Options {
     /// The columns, if each file decides whether it has a header.
     pub optional_header: Option<&'static [&'static str]>,
     pub has_quoting: bool,
+    pub has_comments: bool,
     pub notation: Notation,
     pub knows_decimal_sign: bool,
 }
@@ -29,6 +30,7 @@ impl Default for Options {
             has_header: true,
             optional_header: None,
             has_quoting: true,
+            has_comments: false,
             notation: Notation::default(),
             knows_decimal_sign: false,
         }
@@ -129,6 +131,12 @@ impl<T> Csv<T> {
     /// ```
     pub fn quoting(mut self, has_quoting: bool) -> Self {
         self.options.has_quoting = has_quoting;
+        self
+    }
+
+    /// Skips the rows that begin with `#`. Lines above a header need [`Csv::skip_lines`] instead.
+    pub fn comments(mut self, has_comments: bool) -> Self {
+        self.options.has_comments = has_comments;
         self
     }
 
