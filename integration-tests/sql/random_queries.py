@@ -11,6 +11,7 @@ VALUES = ("v", "w", "v * w", "w * v", "v + 1", "COALESCE(w, 7)", "CASE WHEN w > 
 CONDITIONS = ("TRUE", "v > 2", "v > 5", "w < 7", "w IS NOT NULL", "v + w > 6")
 AGGREGATES = ("0", "0", "count(*)", "sum(v)", "sum(w)", "sum(v * w)", "max(v)", "min(w)", "count(DISTINCT w)")
 HAVING = ("TRUE", "TRUE", "count(*) > 2", "sum(v) % 2 = 0", "max(w) >= 0")
+ARRAYS = ("ARRAY[v, w]", "CASE WHEN v > 5 THEN ARRAY[w, v, v] WHEN v > 2 THEN ARRAY[v] END")
 JOINED = ("0", "l.v", "l.w", "r.v", "r.w", "l.v + r.w")
 
 
@@ -67,7 +68,7 @@ class Generator:
         if depth == 0:
             return self.table()
         kinds = [self.computed, self.groups, self.groups, self.join, self.join, self.ranks, self.first_rows, self.union]
-        return self.dice.choice(kinds)(depth)
+        return self.dice.choice([*kinds, self.unnest])(depth)
 
     def table(self) -> str:
         name = self.dice.choice("auudd")
@@ -112,6 +113,11 @@ class Generator:
 
     def first_rows(self, depth: int) -> str:
         return f"SELECT k, g, v, {self.hole(VALUES)} AS w FROM {self.numbered(depth, 'PARTITION BY g')} WHERE n <= 2"
+
+    def unnest(self, depth: int) -> str:
+        rows = self.subquery(depth)
+        elements = f"UNNEST({self.hole(ARRAYS)}) WITH ORDINALITY AS e{self.aliases} (x, n)"
+        return f"SELECT k * 4 + n AS k, g, x AS v, w FROM {rows} CROSS JOIN {elements}"
 
     def union(self, depth: int) -> str:
         even, odd = self.subquery(depth), self.subquery(depth)

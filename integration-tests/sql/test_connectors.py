@@ -8,6 +8,7 @@ import unittest
 import uuid
 from pathlib import Path
 from unittest.mock import patch
+from urllib.request import urlopen
 
 from engines import PROGRAMS, ROOT, answer, attempt, counted, files, folder, run, saved, wait_until
 from test_edits import run_until
@@ -83,6 +84,17 @@ class Connectors(unittest.TestCase):
             read, written = (run(text, "--format=csv").splitlines() for text in (f"{table} SELECT * FROM x", rows))
             self.assertCountEqual(read[1:], written[1:])
 
+    def assert_changes_come_back(self, url: str) -> None:
+        """Writes Debezium's envelopes under a subject of their own, and reads them without a key."""
+        options = f"'avro-confluent.schema-registry.url' = '{url}', 'avro-confluent.subject' = 'own'"
+        place = topic("kafka", f"'format' = 'avro-confluent', 'sink.partitioner' = 'fixed', {options}")
+        run(f"CREATE TABLE x (`before` ROW<n INT>, `after` ROW<n INT>, op STRING) {place} INSERT INTO x SELECT ROW(1), ROW(2), 'u'")
+
+        changes = f"CREATE TABLE x (n INT) {place.replace('avro-confluent', 'debezium-avro-confluent')} SELECT * FROM x"
+        self.assertEqual(run(changes, "--format=csv").split(), ["op,n", "-U,1", "+U,2"])
+        with urlopen(f"{url}/subjects") as subjects:
+            self.assertIn("own", json.load(subjects))
+
     def test_types_come_back(self) -> None:
         places = [files(folder(), name) for name in ("csv", "json", "parquet", "avro")]
         places += [topic("kafka", f"'format' = '{name}'") for name in ("csv", "json", "avro", "msgpack")]
@@ -93,6 +105,7 @@ class Connectors(unittest.TestCase):
 
     def test_types_come_back_through_a_registry(self) -> None:
         url = self.registry()
+        self.assert_changes_come_back(url)
         types = {"i": "integer", "b": "boolean", "f": "number", "m": "number", "r": "object"}
         properties = {name: {"type": [types.get(name, "string"), "null"]} for name in "ibfmsdctyr"}
         schema = json.dumps({"type": "object", "properties": properties})

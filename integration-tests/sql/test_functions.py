@@ -1,6 +1,7 @@
 """Each function gives Flink's result. Run as a program, this asks Flink again."""
 
 import json
+import re
 import unittest
 from collections.abc import Callable
 
@@ -16,12 +17,15 @@ def evaluate(engine: Callable[[str], object]) -> dict[str, str]:
     results: dict[str, str] = {}
 
     for line in (HERE / "expressions.txt").read_text().splitlines():
-        expressions = line.split(" ; ")
+        # A line may begin with a time zone.
+        label = found[0] if (found := re.match(r"\w+/\w+: ", line)) else ""
+        expressions = line.removeprefix(label).split(" ; ")
         output = folder()
         columns = ", ".join(f"c{number} STRING" for number in range(len(expressions)))
         values = ", ".join(f"CAST({expression} AS STRING)" for expression in expressions)
         try:
-            engine(f"""CREATE TABLE given ({COLUMNS}) {files(data, "json")}
+            engine(f"""SET 'table.local-time-zone' = '{label[:-2] or "UTC"}';
+                CREATE TABLE given ({COLUMNS}) {files(data, "json")}
                 CREATE TABLE results ({columns}) {files(output, "debezium-json")}
                 INSERT INTO results SELECT {values} FROM given""")
         except AssertionError as error:
@@ -29,7 +33,7 @@ def evaluate(engine: Callable[[str], object]) -> dict[str, str]:
             continue
 
         [row] = applied(output)
-        results.update(zip(expressions, row, strict=True))
+        results.update(zip((label + expression for expression in expressions), row, strict=True))
     return results
 
 
@@ -47,4 +51,4 @@ class Functions(unittest.TestCase):
 
 
 if __name__ == "__main__":
-    ANSWERS.write_text(json.dumps(evaluate(Flink().run), indent=1) + "\n")
+    ANSWERS.write_text(json.dumps(evaluate(Flink("-Duser.language=en", "-Duser.country=US").run), indent=1) + "\n")

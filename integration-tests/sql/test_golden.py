@@ -136,6 +136,27 @@ def rows_of(table: str) -> str:
 
 
 class Golden(unittest.TestCase):
+    def test_partitioned_files_stay_flat(self) -> None:
+        # A sink's state names its folder, so the path must be the same in each checkout.
+        target = Path("target/golden-flat-files")
+        shutil.rmtree(ROOT / target, ignore_errors=True)
+        self.addCleanup(shutil.rmtree, ROOT / target)
+        inserts = "".join(
+            f"CREATE TABLE {name} (k STRING, v BIGINT) PARTITIONED BY (k) {files(target / name, name)}"
+            f"INSERT INTO {name} SELECT k, v FROM e WHERE v > 4;"
+            for name in ("json", "parquet")
+        )
+
+        kept = HERE / "golden" / "0.1.1-flat-files"
+        if not kept.exists():
+            shutil.copytree(run_until(script(BEFORE, {}) + inserts, ["q0> +I[b, 4]"], program=released()), kept)
+        stopped = run_until(script(AFTER, {}) + inserts, ["q0> +I[b, 16]"], f"--restore={copy(kept)}")
+        run_until(script("c,32,\n", {}) + inserts, ["q0> +I[c, 32]", "keeps the plan"], f"--restore={stopped}")
+
+        for name in ("json", "parquet"):
+            table = f"CREATE TABLE f (k STRING, v BIGINT) {files(target / name / 'part-*', name)}"
+            self.assertEqual(run(table + "SELECT max(k), sum(v) FROM f", "--format=csv").split()[1], "c,56")
+
     def test_times_in_keys(self) -> None:
         resume(golden("0.1.1-times-in-keys", TIMES_IN_KEYS), TIMES_IN_KEYS)
 

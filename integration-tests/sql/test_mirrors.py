@@ -1,6 +1,6 @@
 """Copies and results follow a table of PostgreSQL also where its log doesn't tell what has happened."""
 
-from engines import attempt, folder, wait_until
+from engines import answer, attempt, counted, folder, wait_until
 from test_changes import PAIRS, UPSERTS, WithTables, postgres, query
 from test_connectors import drop_slot, sql
 
@@ -47,6 +47,20 @@ class Mirrors(WithTables):
         self.follow(script(1, OWNED), both, ["3|8", "8|1"], self.resume())
         last = {message.key(): message.value() for message in self.broker.read([self.topics["o"]])}
         self.assertIsNone(last[b'{"k":7}'])
+
+    def test_the_options_and_the_metadata_of_flink(self) -> None:
+        source = self.database(PAIRS)
+        sql(f"INSERT INTO {source} VALUES (1, 7), (2, 8), (3, 9)")
+        parts = (f"'scan.partition.{name}' = '{value}'" for name, value in [("column", "v"), ("num", 4), ("lower-bound", 8), ("upper-bound", 9)])
+        self.assertEqual(answer(declare("s", PAIRS, "jdbc", source, *parts) + "SELECT k FROM s"), counted([[2], [3]]))
+
+        self.addCleanup(sql, f"DROP PUBLICATION IF EXISTS tidegate_{source}")
+        self.addCleanup(drop_slot, f"tidegate_{source}")
+        names = "".join(f", {part}_name STRING METADATA VIRTUAL" for part in ("database", "schema", "table"))
+        script = f"""CREATE TABLE {source} ({PAIRS}{names}) WITH ('connector' = 'postgres-cdc', 'url' = '${{TIDEGATE_POSTGRES}}',
+            'table-name' = '{source}', 'changelog-mode' = 'upsert', 'debezium.snapshot.mode' = 'initial'); SELECT * FROM {source}"""
+        with self.running(script, "--format=csv") as job:
+            self.wait_for_line(job, f"3,9,{query('SELECT current_database()')[0]},public,{source}")
 
     def test_a_new_column_is_filled_in_old_rows(self) -> None:
         wide = f"{PAIRS}, w BIGINT"

@@ -109,6 +109,7 @@ class Rest(unittest.TestCase):
         self.assertEqual((info["summary"]["name"], info["summary"]["slots"]), ("o", 2))
         self.assertNotIn("tulip", str(info))
         self.assertEqual(self.cluster.get(f"jobs/{job}/scripts"), [script.replace("tulip", "******") + "\n"])
+        self.assertRegex(self.cluster.get(f"jobs/{job}/explanations")[0], "(?s)^INSERT INTO .* uid +from ")
 
     def test_an_upgrade_changes_the_time_to_live_of_a_join(self) -> None:
         counts = "(SELECT shop, count(*) AS n FROM orders GROUP BY shop)"

@@ -3,6 +3,7 @@
 pub mod compile;
 pub mod intervals;
 
+use crate::functions::ambient::{Ambient, Surroundings};
 use crate::row::arrays::{from_array, to_array};
 use crate::row::text::{self, Style};
 use crate::row::view::named;
@@ -14,6 +15,7 @@ use datafusion_common::DataFusionError;
 use datafusion_physical_expr::PhysicalExpr;
 use std::sync::Arc;
 use tidegate::Error;
+use tidegate::prelude::Timestamp;
 use tidegate_engine::error::catch;
 
 /// The most rows that are computed together.
@@ -28,6 +30,7 @@ pub struct Program {
     /// Each sees only the rows that have passed those before it, so `n <> 0` guards `1 / n > 2`.
     pub filters: Vec<Formula>,
     pub outputs: Vec<Output>,
+    pub reads_ambient: bool,
 }
 
 /// The way to one column of a result.
@@ -46,10 +49,17 @@ pub struct Path {
     pub fields: Vec<usize>,
 }
 
+/// A value that an expression reads.
+#[derive(PartialEq)]
+enum Input {
+    Column(Path),
+    Ambient(Ambient),
+}
+
 /// An expression that DataFusion evaluates for a batch of rows.
 pub struct Formula {
     physical: Arc<dyn PhysicalExpr>,
-    inputs: Vec<Path>,
+    inputs: Vec<Input>,
     schema: SchemaRef,
     /// The expression as a user would write it.
     text: String,
@@ -118,11 +128,19 @@ impl Program {
 
     /// Replaces the rows with their results. Those that fail are removed and returned, each once.
     pub fn run(&self, rows: &mut Vec<Numbered>) -> Vec<Failure> {
-        self.run_keeping(rows, |_| false)
+        self.run_keeping(rows, |_| false, Timestamp::MIN)
     }
 
     /// Does the same, and asks `keeps` with the number of each row of which it is unknown whether it passes a filter.
-    pub fn run_keeping(&self, rows: &mut Vec<Numbered>, keeps: fn(usize) -> bool) -> Vec<Failure> {
+    pub fn run_keeping(
+        &self,
+        rows: &mut Vec<Numbered>,
+        keeps: fn(usize) -> bool,
+        watermark: Timestamp,
+    ) -> Vec<Failure> {
+        let numbers = rows.iter().take_while(|_| self.reads_ambient).map(|(number, _)| number + 1);
+        let around = Surroundings::new(watermark, numbers.max().unwrap_or(0));
+
         let mut failures = Vec::new();
         if !self.sums.is_empty() {
             rows.retain(|row| {
@@ -133,7 +151,7 @@ impl Program {
         }
 
         for filter in &self.filters {
-            let mut verdicts = self.evaluate(filter, rows, &mut failures).into_iter();
+            let mut verdicts = self.evaluate(filter, rows, around, &mut failures).into_iter();
             rows.retain(|(number, _)| match verdicts.next() {
                 Some(Value::Unknown) => keeps(*number),
                 verdict => verdict.is_some_and(|verdict| verdict.is_true()),
@@ -141,7 +159,7 @@ impl Program {
         }
         if !self.keeps_columns() {
             let earlier = failures.len();
-            self.project(rows, &mut failures);
+            self.project(rows, around, &mut failures);
             failures[earlier..].iter_mut().for_each(|failure| failure.is_past_filters = true);
         }
 
@@ -174,12 +192,14 @@ impl Program {
         Ok(())
     }
 
-    fn project(&self, rows: &mut [Numbered], failures: &mut Vec<Failure>) {
+    fn project(&self, rows: &mut [Numbered], around: Surroundings, failures: &mut Vec<Failure>) {
         let mut computed: Vec<_> = self
             .outputs
             .iter()
             .map(|output| match output {
-                Output::Compute(formula) => self.evaluate(formula, rows, failures).into_iter(),
+                Output::Compute(formula) => {
+                    self.evaluate(formula, rows, around, failures).into_iter()
+                }
                 _ => Default::default(),
             })
             .collect();
@@ -194,10 +214,11 @@ impl Program {
         &self,
         formula: &Formula,
         rows: &[Numbered],
+        around: Surroundings,
         failures: &mut Vec<Failure>,
     ) -> Vec<Value> {
         let known: Vec<&Numbered> = rows.iter().filter(|(_, row)| formula.can_read(row)).collect();
-        let values = self.evaluate_known(formula, &known, failures);
+        let values = self.evaluate_known(formula, &known, around, failures);
         if known.len() == rows.len() {
             return values;
         }
@@ -214,13 +235,15 @@ impl Program {
         &self,
         formula: &Formula,
         rows: &[&Numbered],
+        around: Surroundings,
         failures: &mut Vec<Failure>,
     ) -> Vec<Value> {
         if rows.is_empty() {
             return Vec::new();
         }
 
-        let result = catch(|| formula.evaluate(rows).map_err(|error| Error::user(reason(&error))));
+        let result =
+            catch(|| formula.evaluate(rows, around).map_err(|error| Error::user(reason(&error))));
         match (result, rows) {
             (Ok(values), _) => values,
             (Err(error), [row]) => {
@@ -231,8 +254,8 @@ impl Program {
             }
             (Err(_), _) => {
                 let (first, second) = rows.split_at(rows.len() / 2);
-                let mut values = self.evaluate_known(formula, first, failures);
-                values.extend(self.evaluate_known(formula, second, failures));
+                let mut values = self.evaluate_known(formula, first, around, failures);
+                values.extend(self.evaluate_known(formula, second, around, failures));
                 values
             }
         }
@@ -254,16 +277,29 @@ impl Path {
 
 impl Formula {
     fn can_read(&self, row: &[Value]) -> bool {
-        !self.inputs.iter().any(|path| row[path.column].is_unknown())
+        !self
+            .inputs
+            .iter()
+            .any(|input| matches!(input, Input::Column(path) if row[path.column].is_unknown()))
     }
 
-    fn evaluate(&self, rows: &[&Numbered]) -> Result<Vec<Value>, DataFusionError> {
-        let columns = self.inputs.iter().zip(self.schema.fields()).map(|(path, field)| {
-            to_array(
-                &rows.iter().map(|(_, row)| path.read(row)).collect::<Vec<_>>(),
-                field.data_type(),
-            )
-        });
+    fn evaluate(
+        &self,
+        rows: &[&Numbered],
+        around: Surroundings,
+    ) -> Result<Vec<Value>, DataFusionError> {
+        let columns =
+            self.inputs.iter().zip(self.schema.fields()).map(|(input, field)| match input {
+                Input::Column(path) => to_array(
+                    &Vec::from_iter(rows.iter().map(|(_, row)| path.read(row))),
+                    field.data_type(),
+                ),
+                Input::Ambient(ambient) => {
+                    let values: Vec<_> =
+                        rows.iter().map(|(number, _)| around.value_of(*ambient, *number)).collect();
+                    to_array(&Vec::from_iter(&values), field.data_type())
+                }
+            });
         let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
         let batch =
             RecordBatch::try_new_with_options(self.schema.clone(), columns.collect(), &options)?;

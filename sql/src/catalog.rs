@@ -5,28 +5,36 @@
 
 mod declared;
 mod definition;
+mod entries;
 mod messages;
+mod names;
+mod unnest;
 
 pub use definition::time_column;
+pub use entries::Named;
 
 use crate::functions::Functions;
-
-use crate::parse::rewrite::Rewrite;
-use crate::problem::{PlanResult, Problem, refuse};
-use crate::tables::{Table, inference};
+use crate::options::Setting;
+use crate::parse::rewrite::{HINTED, Rewrite, call_proctime};
+use crate::parse::{Hint, Statement};
+use crate::problem::{PlanResult, refuse};
+use crate::row::zones;
+use crate::tables::{Listed, Table, inference};
 use arrow::datatypes::{DataType, Schema, SchemaRef};
 use datafusion_common::config::ConfigOptions;
 use datafusion_common::{Column, DataFusionError, TableReference};
-use datafusion_expr::planner::{ContextProvider, ExprPlanner};
+use datafusion_expr::planner::{ContextProvider, ExprPlanner, RelationPlanner};
 use datafusion_expr::{
-    AggregateUDF, Expr, HigherOrderUDF, LogicalPlan, LogicalPlanBuilder, ScalarUDF, TableSource,
-    WindowUDF,
+    AggregateUDF, Expr, HigherOrderUDF, LogicalPlan, LogicalPlanBuilder, ScalarUDF, TableScan,
+    TableSource, WindowUDF,
 };
 use datafusion_sql::planner::SqlToRel;
-use datafusion_sql::sqlparser::ast::{Query, Statement};
+use datafusion_sql::sqlparser::ast::{self, Query};
+use entries::Entry;
+use names::{FullName, Namespaces};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 /// A table as queries see it.
 pub struct CatalogTable {
@@ -39,6 +47,12 @@ pub struct CatalogTable {
 }
 
 impl CatalogTable {
+    /// Returns the table that a query reads. Its name may mean another one by now.
+    pub fn of(scan: &TableScan) -> Arc<Self> {
+        let source: Arc<dyn std::any::Any + Send + Sync> = scan.source.clone();
+        source.downcast().expect("the planner has replaced views with their queries")
+    }
+
     /// Describes a table without computed columns.
     pub fn plain(table: Table, time: Option<usize>) -> Self {
         let values =
@@ -54,12 +68,12 @@ impl CatalogTable {
 
 impl TableSource for CatalogTable {
     fn schema(&self) -> SchemaRef {
-        self.schema.clone()
+        Arc::new(Schema::new(zones::strip_all(self.schema.fields())))
     }
 }
 
 /// The query of a `CREATE VIEW`.
-struct View(LogicalPlan);
+pub struct View(pub LogicalPlan);
 
 impl TableSource for View {
     fn schema(&self) -> SchemaRef {
@@ -74,15 +88,23 @@ impl TableSource for View {
 /// All names that a query may use.
 pub struct Catalog {
     pub functions: Functions,
-    tables: BTreeMap<String, Arc<CatalogTable>>,
-    views: BTreeMap<String, Arc<View>>,
+    pub connectors: Vec<Listed>,
+    pub namespaces: Namespaces,
+    entries: BTreeMap<FullName, Entry>,
+    /// The tables by their names in uids. A name is free again once nothing refers to its table.
+    by_uid: BTreeMap<String, Weak<Table>>,
+    /// The tables with hints, by the name of their original and by those options.
+    variants: BTreeMap<(String, BTreeMap<String, String>), Arc<CatalogTable>>,
+    /// Those of the query that is being planned.
+    hinted: Vec<Arc<CatalogTable>>,
     rewrite: Rewrite,
     options: ConfigOptions,
     planners: [Arc<dyn ExprPlanner>; 1],
+    relation_planners: [Arc<dyn RelationPlanner>; 1],
 }
 
 impl Catalog {
-    pub fn new(functions: Functions) -> Self {
+    pub fn new(functions: Functions, connectors: Vec<Listed>) -> Self {
         let mut options = ConfigOptions::default();
         options.sql_parser.enable_ident_normalization = false;
         options.sql_parser.parse_float_as_decimal = true;
@@ -91,16 +113,17 @@ impl Catalog {
 
         Catalog {
             rewrite: Rewrite::new(functions.names()),
-            planners: [declared::planner(&functions)],
-            tables: BTreeMap::new(),
-            views: BTreeMap::new(),
+            planners: [declared::planner()],
+            relation_planners: [Arc::new(unnest::UnnestPlanner)],
+            namespaces: Namespaces::default(),
+            entries: BTreeMap::new(),
+            by_uid: BTreeMap::new(),
+            variants: BTreeMap::new(),
+            hinted: Vec::new(),
+            connectors,
             functions,
             options,
         }
-    }
-
-    pub fn has(&self, name: &str) -> bool {
-        self.tables.contains_key(name) || self.views.contains_key(name)
     }
 
     /// Returns the warnings about the queries so far.
@@ -108,34 +131,33 @@ impl Catalog {
         &mut self.rewrite.warnings
     }
 
-    fn check_new(&self, name: &str) -> PlanResult {
-        if self.has(name) {
-            refuse!(near: name, "a table or view named '{name}' exists already; choose another name");
+    /// Returns the hints of the present statement that no table has taken yet.
+    pub fn hints(&mut self) -> &mut Vec<Hint> {
+        &mut self.rewrite.hints
+    }
+
+    /// Returns the table of an `INSERT`, with the options of its hint.
+    pub fn target(&mut self, path: &[String], options: &[Setting]) -> PlanResult<Arc<Table>> {
+        if let Some(first) = options.first() {
+            self.rewrite.hints.retain(|hint| hint.options[0].position != first.position);
+            return Ok(self.with_options(path, options)?.table.clone());
         }
-        Ok(())
-    }
 
-    pub fn add(&mut self, table: CatalogTable) -> PlanResult {
-        self.check_new(&table.table.name)?;
-        self.tables.insert(table.table.name.clone(), Arc::new(table));
-        Ok(())
-    }
-
-    pub fn table(&self, name: &str) -> PlanResult<&Arc<CatalogTable>> {
-        match self.tables.get(name) {
-            Some(table) => Ok(table),
-            None if self.has(name) => refuse!(near: name, "'{name}' is a view; write to a table"),
-            None if self.tables.is_empty() => {
-                refuse!(near: name, "unknown table '{name}'; declare it with CREATE TABLE, or read a file as in FROM '{name}.csv'")
-            }
-            None => {
-                Err(Problem::unknown("table", name, self.tables.keys().chain(self.views.keys())))
-            }
+        let name = &path[path.len() - 1];
+        match &self.entry(path)?.named {
+            Named::Table(source, _) => Ok(source.table.clone()),
+            Named::View(_) => refuse!(near: name, "'{name}' is a view; write to a table"),
         }
     }
 
-    pub fn add_view(&mut self, name: &str, columns: &[String], query: Box<Query>) -> PlanResult {
-        self.check_new(name)?;
+    pub fn add_view(
+        &mut self,
+        path: &[String],
+        columns: &[String],
+        query: Box<Query>,
+        statement: &Statement,
+    ) -> PlanResult {
+        let name = &path[path.len() - 1];
         let mut plan = self.plan(query, Some(name))?;
 
         if !columns.is_empty() {
@@ -150,21 +172,49 @@ impl Catalog {
             plan = LogicalPlanBuilder::from(plan).project(renamed)?.build()?;
         }
 
-        self.views.insert(name.to_owned(), Arc::new(View(plan)));
-        Ok(())
+        let named = Named::View(Arc::new(View(plan)));
+        self.insert(path, Entry { named, declaration: Some(statement.text.clone()) })
     }
 
     pub fn plan(&mut self, mut query: Box<Query>, view: Option<&str>) -> PlanResult<LogicalPlan> {
-        self.rewrite.apply(&mut query, view)?;
-        for file in std::mem::take(&mut self.rewrite.files) {
-            if !self.has(&file.value) {
-                let table = inference::table_of(&file.value)
-                    .map_err(|problem| problem.near(&file.value))?;
-                self.add(CatalogTable::plain(table, None))?;
-            }
+        let rewritten = self.rewrite.apply(&mut query, view);
+        let files = std::mem::take(&mut self.rewrite.files);
+        let hinted = std::mem::take(&mut self.rewrite.hinted);
+        rewritten?;
+        if let Some(hint) = self.rewrite.hints.first() {
+            refuse!(at: hint.options[0].position, "this hint belongs to no table; put it directly after the name of one");
         }
 
-        Ok(SqlToRel::new(self).sql_statement_to_plan(Statement::Query(query))?)
+        files.iter().try_for_each(|file| self.sample(&file.value))?;
+        self.hinted = hinted
+            .iter()
+            .map(|(path, options)| self.with_options(path, options))
+            .collect::<PlanResult<_>>()?;
+
+        match self.resolve(query.clone()) {
+            Err(problem) if problem.word.as_deref() == Some("proctime") => {
+                call_proctime(&mut query);
+                self.resolve(query)
+            }
+            resolved => resolved,
+        }
+    }
+
+    fn resolve(&self, query: Box<Query>) -> PlanResult<LogicalPlan> {
+        Ok(SqlToRel::new(self).sql_statement_to_plan(ast::Statement::Query(query))?)
+    }
+
+    /// Adds a file or a topic as a table, with the columns that its first records have.
+    pub fn sample(&mut self, place: &str) -> PlanResult {
+        let path = [place.to_owned()];
+        if self.has(&path) {
+            return Ok(());
+        }
+
+        let table = inference::table_of(place).map_err(|problem| problem.near(place))?;
+        let declaration = table.inferred_declaration.clone();
+        let named = Named::Table(Arc::new(CatalogTable::plain(table, None)), None);
+        self.insert(&path, Entry { named, declaration })
     }
 }
 
@@ -173,10 +223,18 @@ impl ContextProvider for Catalog {
         &self,
         name: TableReference,
     ) -> Result<Arc<dyn TableSource>, DataFusionError> {
-        match self.views.get(name.table()) {
-            Some(view) => Ok(view.clone()),
-            None => Ok(self.table(name.table())?.clone()),
+        let index = name.table().strip_prefix(HINTED).and_then(|index| index.parse::<usize>().ok());
+        if let Some(table) = index.and_then(|index| self.hinted.get(index)) {
+            return Ok(table.clone());
         }
+        match &self.entry(&name.to_vec())?.named {
+            Named::View(view) => Ok(view.clone()),
+            Named::Table(table, _) => Ok(table.clone()),
+        }
+    }
+
+    fn get_relation_planners(&self) -> &[Arc<dyn RelationPlanner>] {
+        &self.relation_planners
     }
 
     fn get_function_meta(&self, name: &str) -> Option<Arc<ScalarUDF>> {

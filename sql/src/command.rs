@@ -1,16 +1,16 @@
 //! The program `tidegate-sql`. It is a job's program like any other, with the text of a script as its argument.
 
-use crate::answer::{Format, Notation, Printer};
-use crate::job::Builder;
-use crate::parse::MAX_SCRIPT_BYTES;
-use crate::plan::Plan;
+mod jobs;
+mod shell;
+
+use crate::answer::Format;
+use crate::parse::{self, MAX_SCRIPT_BYTES};
 use crate::problem::Problem;
-use crate::script::{Extensions, Reader, Script};
-use crate::settings::JoinPlan;
+use crate::script::{Extensions, Script};
 use crate::tables::advice;
-use clap::Parser;
+use clap::{CommandFactory, Parser};
 use std::ffi::OsString;
-use std::io::{self, Read};
+use std::io::{self, IsTerminal, Read};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, ExitCode};
@@ -24,14 +24,18 @@ const JOB_STACK_BYTES: usize = 24 << 20;
 
 /// Runs Flink's SQL: prints the answer of a SELECT, or runs the INSERT statements of a script as one job
 #[derive(Parser)]
-#[command(name = "tidegate sql", bin_name = "tidegate sql", version, arg_required_else_help = true)]
+#[command(name = "tidegate sql", bin_name = "tidegate sql", version)]
 #[command(
     after_help = "Example: tidegate sql \"SELECT carrier, count(*) FROM 'flights.csv' GROUP BY carrier\""
 )]
 struct Arguments {
-    /// Statements, a file that has them, or - for standard input
+    /// Statements, a file that has them, or - for standard input. Without it, a shell opens
     #[arg(value_name = "SQL")]
-    script: String,
+    script: Option<String>,
+
+    /// Open the shell, and run the statements of this file first
+    #[arg(short, long, value_name = "FILE", conflicts_with = "script")]
+    init: Option<String>,
 
     /// The form in which the answer is printed
     #[arg(long, value_enum, default_value = "table")]
@@ -42,15 +46,29 @@ struct Arguments {
     escape_formulas: bool,
 
     /// Only check the script, and run nothing
-    #[arg(long, conflicts_with = "jobmanager")]
+    #[arg(long, conflicts_with = "jobmanager", requires = "script")]
     check: bool,
 
     /// Refuse what a cluster can't run; a JobManager checks scripts with this
     #[arg(long, hide = true)]
     for_cluster: bool,
 
+    /// Run the job that a shell writes to standard input
+    #[arg(long, hide = true)]
+    for_shell: bool,
+
     #[command(flatten, next_help_heading = "Options of the job")]
     job: EnvArgs,
+}
+
+impl Arguments {
+    fn is_submitted(&self) -> bool {
+        self.job.jobmanager.is_some() || self.for_cluster
+    }
+
+    fn has_other_processes(&self) -> bool {
+        self.is_submitted() || self.job.workers.is_some()
+    }
 }
 
 /// Runs the program with the arguments of this process.
@@ -69,6 +87,12 @@ pub fn main() -> ExitCode {
         .collect();
 
     let arguments = Arguments::parse_from(&words);
+    let has_input = arguments.script.is_some() || arguments.init.is_some() || arguments.for_shell;
+    if !has_input && !io::stdin().is_terminal() {
+        eprintln!("{}", Arguments::command().render_help());
+        return ExitCode::from(2);
+    }
+
     let thread = std::thread::Builder::new().name("job".to_owned()).stack_size(JOB_STACK_BYTES);
     let ended = match thread.spawn(|| run(arguments, words)) {
         Ok(job) => job.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
@@ -87,87 +111,45 @@ pub fn main() -> ExitCode {
 }
 
 fn run(arguments: Arguments, words: Vec<OsString>) -> Result {
-    let Arguments { script: argument, format, escape_formulas, check, for_cluster, mut job } =
-        arguments;
-    let text = read_script(&argument)?;
+    let argument = match &arguments.script {
+        Some(argument) => argument,
+        None if arguments.for_shell => return shell::run_job(&arguments),
+        None => return shell::run(&arguments),
+    };
+    let text = read_script(argument)?;
     // `main` has put a space before a comment at the start.
     let written = text.strip_prefix(' ').filter(|rest| rest.starts_with("--")).unwrap_or(&text);
-    let script = Script::read(written, Extensions::default())?;
+    let statements = parse::split(written)?;
 
-    let is_submitted = job.jobmanager.is_some() || for_cluster;
-    let has_other_processes = is_submitted || job.workers.is_some();
-    if has_other_processes && let Some(option) = script.literal_secrets.first() {
+    let jobs = if arguments.has_other_processes() {
+        let script = Script::read(&statements, written, Extensions::default())?;
+        check_secrets(&script)?;
+        if text != *argument {
+            return Err(start_again(words, argument, &text));
+        }
+        vec![script]
+    } else {
+        arguments.jobs_of(&statements, written)?
+    };
+
+    // All jobs have been planned. But a source also checks its files, which an earlier job may yet have to write.
+    let count = if arguments.check { 1 } else { jobs.len() };
+    jobs[..count].iter().try_for_each(|script| arguments.run_job(script))?;
+    if arguments.check {
+        tidegate::stdout::print(format_args!("the script is valid\n"))?;
+    }
+    Ok(())
+}
+
+fn check_secrets(script: &Script) -> Result {
+    if let Some(option) = script.literal_secrets.first() {
         let message = format!(
             "others could read '{}' in the job's arguments; write '${{VARIABLE}}' for the password, and export that",
             option.name
         );
         return Err(Problem::new(message).at(option.position).into());
     }
-    if has_other_processes && text != argument {
-        return Err(start_again(words, &argument, &text));
-    }
-
-    script.settings.complete(&mut job)?;
-    job.env.extend(script.variables.iter().cloned());
-    let mut env = StreamEnv::new(job);
-    let reader = if is_submitted {
-        Reader::Nobody(
-            "on a cluster, nobody would see the answer of a SELECT; write it to a table with INSERT INTO",
-        )
-    } else {
-        Reader::Terminal { has_checkpoints: env.settings().checkpoints.is_some() }
-    };
-    let plan = script.plan(&reader, "", JoinPlan::ByKeys)?;
-    plan.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
-
-    let notation = Notation { format, escape_formulas };
-    let may_have_other_state =
-        plan.has_found_keys && env.has_saved_state() && script.settings.join_plan.is_none();
-    if may_have_other_state && let Ok(earlier) = script.plan(&reader, "", JoinPlan::AsWritten) {
-        add_operators(&env, &script, earlier, notation)?;
-        env.keep_as_earlier_plan();
-    }
-    let first_target = plan.inserts.first().map(|(table, _)| table.name.clone());
-    add_operators(&env, &script, plan, notation)?;
-
-    let name = script
-        .settings
-        .options
-        .text("pipeline.name")
-        .or(first_target)
-        .unwrap_or("query".to_owned());
-    if check {
-        env.graph(&name)?;
-        return Ok(tidegate::stdout::print(format_args!("the script is valid\n"))?);
-    }
-    warn_of_late_rows(env.execute(&name)?.late());
     Ok(())
-}
-
-fn add_operators(env: &StreamEnv, script: &Script, plan: Plan, notation: Notation) -> Result {
-    let mut builder = Builder::new(env, script, String::new());
-    // A LIMIT must not end the input of other statements.
-    let stop = plan.inserts.is_empty().then(|| builder.stop.clone());
-
-    if let Some(answer) = builder.add(plan, Default::default())? {
-        let printer = Printer::new(&answer, notation, stop);
-        builder
-            .answer(answer)
-            .global()
-            .operate("answer", printer)
-            .parallelism(1)
-            .sink("print", Print::new());
-    }
-    Ok(())
-}
-
-fn warn_of_late_rows(count: u64) {
-    if count > 0 {
-        eprintln!(
-            "warning: the result may lack {count} rows that came later than the WATERMARK allows; raise its delay, or SET \
-             'execution.runtime-mode' = 'batch'"
-        );
-    }
 }
 
 fn read_script(argument: &str) -> Result<String> {
@@ -177,7 +159,10 @@ fn read_script(argument: &str) -> Result<String> {
     if !is_one_word && !Path::new(argument).is_file() {
         return Ok(argument.to_owned());
     }
+    read_file(argument)
+}
 
+fn read_file(argument: &str) -> Result<String> {
     let failed = |reason: &dyn std::fmt::Display| {
         Error::user(format_args!(
             "could not read the script {argument}: {reason}; give a file with SQL, or a whole query in quotes"

@@ -6,7 +6,7 @@ use crate::operators::held_deletions::HeldDeletions;
 use crate::operators::initial_content::InitialContent;
 use crate::operators::rejects::Rejects;
 use crate::operators::stateful::{Logic, Stateful};
-use crate::operators::windows::{self, Shape, Window};
+use crate::operators::windows::{Shape, Window};
 use crate::plan::{Answer, Flow, Node, Plan, Scan, source_uid};
 use crate::row::{RowChange, Value, text, types};
 use crate::script::Script;
@@ -39,6 +39,7 @@ pub struct Builder<'a> {
     settings: &'a Settings,
     /// The text of the script, until the job has it.
     text: Option<String>,
+    explanation: Option<String>,
     /// The number of operators with each name.
     names: BTreeMap<String, usize>,
     /// Keeps the uids of several scripts in one program apart.
@@ -55,6 +56,7 @@ impl<'a> Builder<'a> {
             env,
             settings: &script.settings,
             text: Some(script.shown.clone()),
+            explanation: None,
             names: BTreeMap::new(),
             prefix,
             scans: Vec::new(),
@@ -68,6 +70,7 @@ impl<'a> Builder<'a> {
         plan: Plan,
         mut streams: BTreeMap<String, ProgramTable>,
     ) -> Result<Option<Answer>> {
+        self.explanation = Some(shown::explanation::explain(&plan, &self.prefix));
         for scan in plan.scans {
             let stream = streams.remove(&scan.table.name);
             let readers = self.scan(scan, stream)?;
@@ -78,38 +81,37 @@ impl<'a> Builder<'a> {
         }
 
         for (table, answer) in plan.inserts {
-            self.insert(&table, answer)?;
+            self.insert(&table, answer, plan.has_partition_folders)?;
         }
         Ok(plan.select)
     }
 
     fn scan(&mut self, scan: Scan, stream: Option<ProgramTable>) -> Result<Vec<Rows>> {
-        let Scan { table, columns, calc, readers, is_awaited } = scan;
+        let Scan { table, columns, calc, readers, is_awaited, parameters } = scan;
         let uid = source_uid(&table.name);
         let reading = Reading {
-            env: self.env,
-            table: &table,
-            columns: &columns,
-            on_error: self.settings.on_error(),
-            stop: self.stop.clone(),
             is_awaited,
+            parameters,
+            ..Reading::new(self.env, &table, &columns, self.settings.on_error(), self.stop.clone())
         };
+        let narrowed =
+            |rows: Rows| if table.abilities().is_serial { rows.parallelism(1) } else { rows };
         let mut rows = match stream {
             Some(stream) => stream(&columns),
-            None => self.named(reading.start()?, &uid),
+            None => narrowed(self.named(reading.start()?, &uid)),
         };
 
         if let Some(mut calc) = calc {
             calc.is_of_source = true;
             calc.keeps_origins = true;
-            rows = self.calc(rows, calc, &uid);
+            rows = narrowed(self.calc(rows, calc, &uid));
         }
         if let Some(delay) = table.watermark_delay {
             // In batch mode, no row is late.
             let delay = if self.settings.is_batch { i64::MAX } else { delay };
             rows =
                 watermarks::assign(rows, delay, table.idle_timeout.or(self.settings.idle_timeout));
-            rows = self.named(rows, &format!("watermarks of {}", table.name));
+            rows = narrowed(self.named(rows, &format!("watermarks of {}", table.name)));
         }
 
         let mut forks = Vec::new();
@@ -122,16 +124,24 @@ impl<'a> Builder<'a> {
         Ok(forks)
     }
 
-    fn insert(&mut self, table: &Table, answer: Answer) -> Result {
+    fn insert(&mut self, table: &Table, answer: Answer, has_folders: bool) -> Result {
         let keys = answer.flow.calc.keys;
         let has_changes = answer.changes;
         let rows = self.answer(answer);
 
         let name = format!("into {}", table.name);
-        let sink =
-            Writing { table, rows, skipped: keys, has_changes, on_error: self.settings.on_error() }
-                .start()?;
-        sink.name(&name).uid(&format!("{}{name}", self.prefix));
+        let sink = Writing {
+            table,
+            rows,
+            skipped: keys,
+            has_changes,
+            has_folders,
+            on_error: self.settings.on_error(),
+        }
+        .start()?;
+        // The uid tells saved state with flat files from that with folders.
+        let folders = if has_folders && table.has_partitioned_files() { " in folders" } else { "" };
+        sink.name(&name).uid(&format!("{}{name}{folders}", self.prefix));
         Ok(())
     }
 
@@ -160,6 +170,7 @@ impl<'a> Builder<'a> {
         rows.edit_views(|views, operator| {
             views.records.insert(operator, view);
             views.scripts.extend(self.text.take());
+            views.explanations.extend(self.explanation.take());
             views.advice = shown::ADVICE;
         })
     }
@@ -170,7 +181,7 @@ impl<'a> Builder<'a> {
         (self.scans[scan].pop().expect("the plan has counted the readers"), name)
     }
 
-    fn flow(&mut self, Flow { uid, clause, node, calc }: Flow) -> Rows {
+    fn flow(&mut self, Flow { uid, clause, node, calc, .. }: Flow) -> Rows {
         let state = StateTable::of(&node);
         let rows = match *node {
             Node::Scan(index) => {
@@ -192,7 +203,8 @@ impl<'a> Builder<'a> {
                 let keys = input.calc.keys;
                 let results = self.window_aggregate(input, window, aggregates);
                 let results = self.step(results, &uid, &clause, state);
-                let rows = results.map(move |result| window_row(result, keys)).hidden().boxed();
+                let rows =
+                    results.map(move |result| window_row(result, keys, window)).hidden().boxed();
                 return self.calc(rows, calc, &uid);
             }
             Node::Values(rows) => self
@@ -207,6 +219,10 @@ impl<'a> Builder<'a> {
             Node::Windows(mut input, window) => {
                 input.calc.keeps_origins = true;
                 self.flow(input).operate("windows", window).boxed()
+            }
+            Node::Unnest(mut input, unnest) => {
+                input.calc.keeps_origins = true;
+                self.flow(input).operate("unnest", unnest).boxed()
             }
             Node::Groups(input, step) => self.keyed(input, step),
             Node::Top(input, step) => self.keyed(input, step),
@@ -312,18 +328,16 @@ impl<'a> Builder<'a> {
         let rows = self.flow(input).key_by(key_of(keys));
         let span = |millis: i64| Duration::from_millis(millis as u64);
 
-        match window.shape {
+        let aligned = match window.shape {
             Shape::Session { gap } => {
                 let sessions =
                     if window.is_by_clock { Session::processing_time } else { Session::event_time };
-                rows.window(sessions(span(gap))).aggregate(aggregates).boxed()
+                return rows.window(sessions(span(gap))).aggregate(aggregates).boxed();
             }
             Shape::Hop { step, size, offset } => {
                 let sliding =
                     if window.is_by_clock { Sliding::processing_time } else { Sliding::event_time };
-                rows.window(sliding(span(size), span(step)).offset_ms(offset))
-                    .aggregate(aggregates)
-                    .boxed()
+                sliding(span(size), span(step)).offset_ms(offset)
             }
             Shape::Cumulate { step, size, offset } => {
                 let cumulative = if window.is_by_clock {
@@ -331,16 +345,21 @@ impl<'a> Builder<'a> {
                 } else {
                     Cumulative::event_time
                 };
-                rows.window(cumulative(span(step), span(size)).offset_ms(offset))
-                    .aggregate(aggregates)
-                    .boxed()
+                cumulative(span(step), span(size)).offset_ms(offset)
             }
-        }
+        };
+        let aligned =
+            window.zone.map_or(aligned, |zone| aligned.in_zone(zone.name()).with_local_bounds());
+        rows.window(aligned).aggregate(aggregates).boxed()
     }
 }
 
-fn window_row(Windowed { key, window, value }: WindowResult, keys: usize) -> RowChange {
-    let bounds = windows::bounds(window.start.0, window.end.0);
+fn window_row(
+    Windowed { key, window, value }: WindowResult,
+    keys: usize,
+    windows: Window,
+) -> RowChange {
+    let bounds = windows.bounds(window.start.0, window.end.0);
     RowChange::insert(key.key_columns(keys).iter().cloned().chain(value).chain(bounds).collect())
 }
 

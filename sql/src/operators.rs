@@ -2,6 +2,7 @@
 
 pub mod accumulator;
 pub mod aggregate;
+mod arrivals;
 pub mod as_of;
 pub mod calc;
 pub mod exact_floats;
@@ -23,6 +24,7 @@ pub mod slots;
 pub mod sorting;
 pub mod stateful;
 pub mod top;
+pub mod unnest;
 pub mod windows;
 
 #[cfg(test)]

@@ -17,6 +17,11 @@ pub struct Setting {
 }
 
 impl Setting {
+    /// Creates one that the script doesn't contain.
+    pub fn implied(name: &str, value: &str) -> Self {
+        Setting { name: name.to_owned(), value: value.to_owned(), position: None }
+    }
+
     pub fn invalid(&self, expected: &str) -> Problem {
         Problem::new(format_args!(
             "invalid '{}' = '{:.80}': expected {expected}",
@@ -123,12 +128,12 @@ impl Options {
     /// Refuses all options that are in none of the lists.
     pub fn allow_only(&self, lists: &[&[&str]]) -> PlanResult {
         let known = lists.concat();
-        match self.0.iter().find(|option| !is_listed(&option.name, &known)) {
-            Some(unknown) => {
-                Err(Problem::unknown("option", &unknown.name, known).at(unknown.position))
-            }
-            None => Ok(()),
-        }
+        let unknown = self.0.iter().filter(|option| !is_listed(&option.name, &known));
+        Problem::all(
+            unknown
+                .map(|option| Problem::unknown("option", &option.name, &known).at(option.position))
+                .collect(),
+        )
     }
 }
 
@@ -144,7 +149,7 @@ mod tests {
     use super::*;
 
     fn setting(value: &str) -> Setting {
-        Setting { name: "x".to_owned(), value: value.to_owned(), position: None }
+        Setting::implied("x", value)
     }
 
     #[test]

@@ -1,55 +1,70 @@
 //! Reads a script in Flink's syntax, with an unchanged `sqlparser`.
 
+mod command;
 mod dialect;
 mod expressions;
+mod hints;
+pub mod json;
+mod like;
 mod nodes;
 pub mod rewrite;
 mod table;
 mod types;
+mod unnest;
 mod windows;
 
+pub use command::{Command, Content, Insert, Object, Shown};
+pub use hints::Hint;
+pub use like::Like;
+pub use nodes::{text, values_of};
 pub use table::{ColumnSource, TableDefinition};
 pub use types::type_named;
+pub use unnest::is_unnest;
 
-use crate::options::Setting;
 use crate::problem::{PlanResult, Position, Problem, refuse};
-use datafusion_sql::sqlparser::ast::{Ident, Query};
+use crate::row::zones::LocalZone;
+use command::CommandParser;
 use datafusion_sql::sqlparser::parser::{IsOptional, Parser, ParserError};
-use datafusion_sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan, Tokenizer};
+use datafusion_sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan, Tokenizer, Whitespace};
 use dialect::Flink;
+use hints::WrittenHint;
 
 pub const MAX_SCRIPT_BYTES: usize = 1_000_000;
 const MAX_DEPTH: usize = 50;
 /// The most operators in one expression, and the most tables and subqueries in one query.
 const MAX_PARTS: usize = 200;
 
-/// The request of one statement.
-pub enum Command {
-    Table {
-        definition: Box<TableDefinition>,
-        may_exist: bool,
-    },
-    View {
-        name: String,
-        columns: Vec<String>,
-        query: Box<Query>,
-        may_exist: bool,
-    },
-    /// Flink's declaration of a function in Java, for which a program may have one in Rust.
-    Function(String),
-    Insert {
-        table: String,
-        columns: Vec<String>,
-        query: Box<Query>,
-    },
-    Select(Box<Query>),
-    Set(Setting),
-    /// The frame of a statement set. All statements of a script run as one job anyway.
-    Nothing,
-}
+/// The parts of a name that a script has written: one to three.
+pub type Path = Vec<String>;
 
 /// The text between two semicolons.
-pub struct Statement(Vec<TokenWithSpan>);
+#[derive(Clone, Default)]
+pub struct Statement {
+    tokens: Vec<TokenWithSpan>,
+    hints: Vec<WrittenHint>,
+    /// It has hints, but no other comments.
+    pub text: String,
+    /// It belongs to an earlier job, so only what it declares counts.
+    pub has_run: bool,
+}
+
+/// The part of a statement in its script.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Purpose {
+    Sets,
+    Declares,
+    /// A `CREATE TABLE .. AS`.
+    DeclaresAndInserts,
+    Inserts,
+    Selects,
+    Reports,
+}
+
+impl Purpose {
+    pub fn runs(self) -> bool {
+        matches!(self, Purpose::DeclaresAndInserts | Purpose::Inserts | Purpose::Selects)
+    }
+}
 
 pub fn split(script: &str) -> PlanResult<Vec<Statement>> {
     if script.len() > MAX_SCRIPT_BYTES {
@@ -58,41 +73,121 @@ pub fn split(script: &str) -> PlanResult<Vec<Statement>> {
         );
     }
 
-    let mut tokens = Tokenizer::new(&Flink::new(0), script.trim_start_matches('\u{feff}'))
-        .tokenize_with_location()
-        .map_err(ParserError::from)?;
-    if let Some(hint) = tokens.iter().find(|token| is_options_hint(&token.token)) {
-        refuse!(at: position(hint.span), "hints with OPTIONS are not supported; put the options into CREATE TABLE");
-    }
-
-    tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
-    let statements =
-        tokens.split(|token| token.token == Token::SemiColon).filter(|tokens| !tokens.is_empty());
-    Ok(statements.map(|tokens| Statement(tokens.to_vec())).collect())
+    let tokens = tokens_of(script)?;
+    let statements = tokens.split(|token| token.token == Token::SemiColon).map(Statement::new);
+    Ok(statements.filter(|statement| !statement.tokens.is_empty()).collect())
 }
 
-/// Other hints only tune Flink, but this one would change what is read.
-fn is_options_hint(token: &Token) -> bool {
-    let Token::Whitespace(comment) = token else { return false };
-    let comment = comment.to_string().to_uppercase();
-    comment.starts_with("/*+") && comment.contains("OPTIONS")
+fn tokens_of(text: &str) -> Result<Vec<TokenWithSpan>, ParserError> {
+    Ok(Tokenizer::new(&Flink::new(0, None), text.trim_start_matches('\u{feff}'))
+        .tokenize_with_location()?)
+}
+
+/// Returns `false` if a text ends within a statement, a quote or a comment.
+pub fn is_complete(text: &str) -> bool {
+    tokens_of(text).is_ok_and(|tokens| {
+        let last = tokens.iter().rfind(|token| !matches!(token.token, Token::Whitespace(_)));
+        last.is_none_or(|last| last.token == Token::SemiColon)
+    })
 }
 
 impl Statement {
-    pub fn parse(&self) -> PlanResult<Command> {
+    fn new(tokens: &[TokenWithSpan]) -> Self {
+        let mut statement = Statement::default();
+        for token in tokens {
+            let hint = WrittenHint::of(token, statement.tokens.last());
+            statement.text += &match &token.token {
+                Token::Whitespace(Whitespace::SingleLineComment { .. }) => "\n".to_owned(),
+                Token::Whitespace(Whitespace::MultiLineComment(_)) if hint.is_none() => {
+                    " ".to_owned()
+                }
+                Token::SingleQuotedString(text) => format!("'{}'", text.replace('\'', "''")),
+                Token::Word(word) if word.quote_style.is_some() => {
+                    format!("`{}`", word.value.replace('`', "``"))
+                }
+                other => other.to_string(),
+            };
+
+            statement.hints.extend(hint);
+            if !matches!(token.token, Token::Whitespace(_)) {
+                statement.tokens.push(token.clone());
+            }
+        }
+        Statement { text: statement.text.trim().to_owned(), ..statement }
+    }
+
+    pub fn purpose(&self) -> Purpose {
+        let mut depth = 0;
+        let mut outermost = self.tokens.iter().map(|token| &token.token).filter(|token| {
+            depth += i32::from(**token == Token::LParen) - i32::from(**token == Token::RParen);
+            depth == 0
+        });
+        let mut has_later = |word| outermost.any(|token| is_word(token, word));
+
+        match &*self.tokens[0].to_string().to_uppercase() {
+            "SET" if self.tokens.len() == 1 => Purpose::Reports,
+            "SET" | "RESET" => Purpose::Sets,
+            "SHOW" | "DESCRIBE" | "DESC" | "EXPLAIN" => Purpose::Reports,
+            "INSERT" | "EXECUTE" | "BEGIN" if has_later("INSERT") => Purpose::Inserts,
+            "SELECT" | "WITH" | "VALUES" | "(" | "EXECUTE" => Purpose::Selects,
+            "CREATE"
+                if self.tokens.iter().take(3).any(|token| is_word(&token.token, "TABLE"))
+                    && has_later("AS") =>
+            {
+                Purpose::DeclaresAndInserts
+            }
+            _ => Purpose::Declares,
+        }
+    }
+
+    /// Returns the statement as later jobs see it, if it concerns them.
+    pub fn for_later_jobs(&self) -> Option<Statement> {
+        let lasts = matches!(
+            self.purpose(),
+            Purpose::Sets | Purpose::Declares | Purpose::DeclaresAndInserts
+        );
+        lasts.then(|| Statement { has_run: true, ..self.clone() })
+    }
+
+    /// Returns the last part of the name in a `CREATE`, even if the rest is invalid.
+    pub fn created_name(&self) -> Option<String> {
+        let ends_name = |token: &Token| {
+            *token == Token::LParen
+                || ["AS", "WITH", "LIKE"].iter().any(|word| is_word(token, word))
+        };
+        let head =
+            self.tokens.iter().map(|token| &token.token).take_while(|token| !ends_name(token));
+        match head.last() {
+            Some(Token::Word(name)) if is_word(&self.tokens[0].token, "CREATE") => {
+                Some(name.value.clone())
+            }
+            _ => None,
+        }
+    }
+
+    pub fn hints(&self) -> PlanResult<Vec<Hint>> {
+        self.hints.iter().filter_map(|hint| hint.options().transpose()).collect()
+    }
+
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        self.hints.iter().filter_map(WrittenHint::warning)
+    }
+
+    pub fn parse(&self, zone: LocalZone) -> PlanResult<Command> {
         self.check_size()?;
 
-        let dialect = Flink::new(self.0.len());
+        let dialect = Flink::new(self.tokens.len(), zone);
         // A level of parentheses takes up to three of the parser's.
         let mut parser = Parser::new(&dialect)
             .with_recursion_limit(4 * MAX_DEPTH)
-            .with_tokens_with_locations(self.0.clone());
-        let command = command(&mut parser).and_then(|command| match parser.peek_token() {
+            .with_tokens_with_locations(self.tokens.clone());
+        let command = CommandParser { parser: &mut parser, statement: self, zone }.command();
+        let command = command.and_then(|command| match parser.peek_token() {
             end if end.token == Token::EOF => Ok(command),
             other => Ok(parser.expected("a semicolon or the end", other)?),
         });
 
-        let end = self.0.last().map(|last| Span::new(last.span.end, last.span.end));
+        let end = self.tokens.last().map(|last| Span::new(last.span.end, last.span.end));
         dialect
             .into_problem()
             .map_or(command, Err)
@@ -103,14 +198,14 @@ impl Statement {
     pub fn locate(&self, problem: Problem) -> Problem {
         let word = problem.word.as_deref().unwrap_or_default();
         let find = |is_same: fn(&str, &str) -> bool| {
-            self.0.iter().find(|token| match &token.token {
+            self.tokens.iter().find(|token| match &token.token {
                 Token::Word(found) => is_same(&found.value, word),
                 Token::SingleQuotedString(text) => !word.is_empty() && text == word,
                 other => other.to_string() == word,
             })
         };
 
-        let token = find(str::eq).or(find(str::eq_ignore_ascii_case)).unwrap_or(&self.0[0]);
+        let token = find(str::eq).or(find(str::eq_ignore_ascii_case)).unwrap_or(&self.tokens[0]);
         problem.at(position(token.span))
     }
 
@@ -119,7 +214,7 @@ impl Statement {
         let mut depth = 0_usize;
         let mut links = 0;
 
-        for TokenWithSpan { token, span } in &self.0 {
+        for TokenWithSpan { token, span } in &self.tokens {
             match token {
                 Token::LParen | Token::LBracket => depth += 1,
                 Token::RParen | Token::RBracket => depth = depth.saturating_sub(1),
@@ -127,10 +222,19 @@ impl Statement {
                     refuse!(at: position(*span), "double quotes have no meaning here; write a text as '{text:.40}', or a name as `{text:.40}`")
                 }
                 _ => {
-                    links += ["UNION", "EXCEPT", "INTERSECT", "MINUS", "JOIN", "PIVOT", "UNPIVOT"]
-                        .iter()
-                        .filter(|word| is_word(token, word))
-                        .count()
+                    links += [
+                        "UNION",
+                        "EXCEPT",
+                        "INTERSECT",
+                        "MINUS",
+                        "JOIN",
+                        "UNNEST",
+                        "PIVOT",
+                        "UNPIVOT",
+                    ]
+                    .iter()
+                    .filter(|word| is_word(token, word))
+                    .count()
                 }
             }
 
@@ -158,72 +262,12 @@ fn too_many_tables() -> Problem {
     ))
 }
 
-fn command(parser: &mut Parser<'_>) -> PlanResult<Command> {
-    let is_frame = ["EXECUTE STATEMENT SET BEGIN", "BEGIN STATEMENT SET", "END"]
-        .iter()
-        .any(|frame| take(parser, frame));
-    let first = parser.peek_token();
-
-    if is_frame && first.token == Token::EOF {
-        Ok(Command::Nothing)
-    } else if take(parser, "CREATE") {
-        create(parser)
-    } else if take(parser, "SET") {
-        table::setting(parser).map(Command::Set)
-    } else if take(parser, "INSERT INTO") {
-        let table = name(parser)?.value;
-        let columns = parser.maybe_parse(column_list)?.unwrap_or_default();
-        Ok(Command::Insert { table, columns, query: parser.parse_query()? })
-    } else if first.token == Token::LParen
-        || ["SELECT", "WITH", "VALUES"].iter().any(|word| is_word(&first.token, word))
-    {
-        Ok(Command::Select(parser.parse_query()?))
-    } else if take(parser, "EXPLAIN") {
-        refuse!(at: position(first.span), "EXPLAIN is not supported; run the script with --plan")
-    } else {
-        Ok(parser.expected("SELECT, INSERT INTO, CREATE TABLE, CREATE VIEW or SET", first)?)
+fn path(parser: &mut Parser<'_>) -> PlanResult<Path> {
+    let mut parts = vec![parser.parse_identifier()?.value];
+    while parts.len() < 3 && parser.consume_token(&Token::Period) {
+        parts.push(parser.parse_identifier()?.value);
     }
-}
-
-fn create(parser: &mut Parser<'_>) -> PlanResult<Command> {
-    take(parser, "TEMPORARY");
-    take(parser, "SYSTEM");
-    let kind = parser.next_token();
-    let may_exist = take(parser, "IF NOT EXISTS");
-
-    match &*kind.to_string().to_uppercase() {
-        "TABLE" => {
-            Ok(Command::Table { definition: Box::new(table::definition(parser)?), may_exist })
-        }
-        "VIEW" => {
-            let name = name(parser)?.value;
-            let columns = column_list(parser)?;
-            skip_comment(parser)?;
-            expect(parser, "AS")?;
-            Ok(Command::View { name, columns, query: parser.parse_query()?, may_exist })
-        }
-        "FUNCTION" => {
-            let name = name(parser)?.value;
-            while parser.next_token().token != Token::EOF {}
-            Ok(Command::Function(name))
-        }
-        "CATALOG" | "DATABASE" => Err(no_catalogs().at(position(kind.span))),
-        _ => Ok(parser.expected("TABLE or VIEW", kind)?),
-    }
-}
-
-fn no_catalogs() -> Problem {
-    Problem::new(
-        "catalogs and databases are not supported; declare each table in the script, with a name of one part",
-    )
-}
-
-fn name(parser: &mut Parser<'_>) -> PlanResult<Ident> {
-    let name = parser.parse_identifier()?;
-    if parser.peek_token().token == Token::Period {
-        return Err(no_catalogs().at(position(name.span)));
-    }
-    Ok(name)
+    Ok(parts)
 }
 
 fn column_list(parser: &mut Parser<'_>) -> Result<Vec<String>, ParserError> {

@@ -8,11 +8,14 @@ use crate::operators::latest::Latest;
 use crate::operators::lookup::Lookup;
 use crate::operators::stateful::Stateful;
 use crate::operators::top::Top;
+use crate::operators::unnest::Unnest;
 use crate::operators::windows::Window;
+use crate::problem::{PlanResult, refuse};
 use crate::row::Row;
 use crate::tables::Table;
 use arrow::datatypes::Fields;
 use std::sync::Arc;
+use tidegate::operator::StateParameters;
 
 /// A step, and the filters and expressions after it.
 pub struct Flow {
@@ -20,6 +23,7 @@ pub struct Flow {
     /// The name of the step, for people.
     pub clause: String,
     pub node: Box<Node>,
+    pub changes: bool,
     pub calc: Calc,
 }
 
@@ -40,6 +44,24 @@ pub enum Node {
     Join([Flow; 2], Stateful<Join>),
     AsOf([Flow; 2], Stateful<AsOf>),
     Lookup(Flow, Lookup),
+    Unnest(Flow, Unnest),
+}
+
+impl Node {
+    pub fn inputs(&self) -> &[Flow] {
+        match self {
+            Node::Scan(_) | Node::AwaitedScan(_) | Node::Values(_) => &[],
+            Node::Union(inputs) => inputs,
+            Node::Join(inputs, _) | Node::AsOf(inputs, _) => inputs,
+            Node::Windows(input, _)
+            | Node::WindowAggregate(input, ..)
+            | Node::Groups(input, _)
+            | Node::Top(input, _)
+            | Node::Latest(input, _)
+            | Node::Lookup(input, _)
+            | Node::Unnest(input, _) => std::slice::from_ref(input),
+        }
+    }
 }
 
 /// A table, which is read once for all that use it.
@@ -51,6 +73,8 @@ pub struct Scan {
     pub readers: usize,
     /// One of them is an [`Node::AwaitedScan`].
     pub is_awaited: bool,
+    /// Those of its readers, if they get its changes without a step that has state.
+    pub parameters: StateParameters,
 }
 
 /// The rows of one statement.
@@ -72,9 +96,39 @@ pub struct Plan {
     /// The rows for a table with a primary key start with an extra copy of that.
     pub inserts: Vec<(Arc<Table>, Answer)>,
     pub select: Option<Answer>,
-    /// Its joins differ from those as written.
-    pub has_found_keys: bool,
+    pub has_partition_folders: bool,
+    pub differs_from_first_edition: bool,
     pub warnings: Vec<String>,
+}
+
+impl Plan {
+    pub fn is_empty(&self) -> bool {
+        self.inserts.is_empty() && self.select.is_none()
+    }
+
+    pub fn ends(&self) -> bool {
+        let mut answers = self.inserts.iter().map(|(_, answer)| answer).chain(&self.select);
+        answers.all(|answer| answer.is_bounded || answer.limit.is_some())
+    }
+
+    /// Refuses a plan that can't be a job. `is_planned_again` if another process, or a later run, must get the same one.
+    pub fn check_runs(&self, is_planned_again: bool) -> PlanResult {
+        if self.is_empty() {
+            refuse!("the script has nothing to run; add a SELECT or an INSERT INTO");
+        }
+
+        let sampled = self.scans.iter().find(|scan| scan.table.inferred_declaration.is_some());
+        if let Some(Scan { table, .. }) =
+            sampled.filter(|_| is_planned_again || !self.inserts.is_empty())
+        {
+            refuse!(
+                "the types of '{0}' may be others next time, so it is only for a SELECT in one process without checkpoints; \
+                 DESCRIBE '{0}' prints a CREATE TABLE for it",
+                table.name
+            );
+        }
+        Ok(())
+    }
 }
 
 /// Returns the uid of the source that reads a table, without the script's prefix.

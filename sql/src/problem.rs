@@ -7,7 +7,7 @@ use tidegate::Error;
 pub type PlanResult<T = ()> = Result<T, Problem>;
 
 /// A place in the script. Both numbers start at 1.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
     pub line: u64,
     pub column: u64,
@@ -20,11 +20,27 @@ pub struct Problem {
     position: Option<Position>,
     /// A word of the statement that tells the position, if nothing else does.
     pub word: Option<String>,
+    /// The problems of later statements.
+    others: Vec<Problem>,
 }
 
 impl Problem {
     pub fn new(message: impl Display) -> Self {
-        Problem { message: message.to_string(), position: None, word: None }
+        Problem { message: message.to_string(), position: None, word: None, others: Vec::new() }
+    }
+
+    /// Reports several problems as one, in the order of their places.
+    pub fn all(mut problems: Vec<Problem>) -> PlanResult {
+        const MAX_REPORTED: usize = 50;
+
+        let nested: Vec<_> =
+            problems.iter_mut().flat_map(|problem| std::mem::take(&mut problem.others)).collect();
+        problems.extend(nested);
+        problems.sort_by_key(|problem| problem.position);
+        problems.dedup_by_key(|problem| problem.to_string());
+
+        let mut reported = problems.into_iter().take(MAX_REPORTED);
+        reported.next().map_or(Ok(()), |first| Err(Problem { others: reported.collect(), ..first }))
     }
 
     /// Reports an unknown name, with the nearest known one. A short list of names is shown whole.
@@ -72,7 +88,8 @@ impl Display for Problem {
         if let Some(Position { line, column }) = self.position {
             write!(f, "line {line}, column {column}: ")?;
         }
-        write!(f, "{:.2000}", self.message.replace(char::is_control, " "))
+        write!(f, "{:.2000}", self.message.replace(char::is_control, " "))?;
+        self.others.iter().try_for_each(|other| write!(f, "\nerror: {other}"))
     }
 }
 

@@ -9,11 +9,11 @@ pub use function::RustFunction;
 
 use crate::catalog::{CatalogTable, time_column};
 use crate::job::{Builder, ProgramTable};
-use crate::options::is_listed;
+use crate::parse;
 use crate::problem::Problem;
 use crate::row::RowChange;
 use crate::script::{Extensions, Reader, Script};
-use crate::settings::{JoinPlan, OF_JOB};
+use crate::settings::{Edition, is_of_job};
 use crate::steps::Wish;
 use crate::tables::{Connector, Rows, Table, advice};
 use records::{InBatches, KeyType, RecordType};
@@ -208,9 +208,9 @@ impl<'a> Sql<'a> {
 
     fn add(self, text: &str, reader: &Reader<'_>) -> Result<Option<Rows>> {
         self.error.map_or(Ok(()), Err)?;
-        let script = Script::read(text, self.extensions)?;
+        let script = Script::read(&parse::split(text)?, text, self.extensions)?;
         if let Some(setting) =
-            script.settings.options.0.iter().find(|setting| is_listed(&setting.name, OF_JOB))
+            script.settings.options.0.iter().find(|setting| is_of_job(&setting.name))
         {
             return Err(Problem::new(format_args!(
                 "'{}' belongs to the program's options; remove this SET",
@@ -221,7 +221,9 @@ impl<'a> Sql<'a> {
         }
 
         // A program builds its job only once, before anybody knows which plan its state has.
-        let plan = script.plan(reader, &self.prefix, JoinPlan::AsWritten)?;
+        let plan = script.plan(reader, &self.prefix, Edition::First)?;
+        self.env.once(|| script.print_reports())?;
+        plan.check_runs(true)?;
         plan.warnings.iter().for_each(|warning| tidegate::eprintln!("warning: {warning}"));
         let mut builder = Builder::new(self.env, &script, self.prefix);
         Ok(builder.add(plan, self.streams)?.map(|answer| builder.answer(answer)))

@@ -7,6 +7,7 @@ pub mod cast;
 pub mod decimal;
 mod items;
 pub mod layout;
+pub mod maps;
 mod nested;
 mod read;
 pub mod text;
@@ -15,6 +16,7 @@ pub mod types;
 mod value;
 pub mod view;
 mod write;
+pub mod zones;
 
 pub use value::{Float, Value};
 

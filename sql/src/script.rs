@@ -1,16 +1,20 @@
-//! Takes the statements of a script in turn, and plans its queries as one job.
+//! The statements of one job, and the plan of their queries.
+
+mod reading;
+mod reports;
 
 use crate::catalog::{Catalog, CatalogTable};
 use crate::functions::Functions;
 use crate::options::{Options, Setting};
-use crate::parse::{self, Command, Statement};
+use crate::parse::Statement;
 use crate::plan::Plan;
-use crate::problem::{PlanResult, refuse};
-use crate::settings::{JoinPlan, Settings};
-use crate::shown::script::{has_literal_secret, without_secrets};
-use crate::steps::{Planner, Query, Wish};
+use crate::problem::{PlanResult, Problem, refuse};
+use crate::settings::{Edition, Settings};
+use crate::shown::script::without_secrets;
+use crate::steps::{Insertion, Planner, Query, Wish, tables_in};
 use crate::tables::{CONNECTORS, Listed, Table};
 use arrow::datatypes::Fields;
+use std::sync::Arc;
 use tidegate_engine::error::catch;
 
 /// Parser and planner recurse, with large frames. Within their limits they use up to 40 MB, and only that part takes memory.
@@ -39,7 +43,7 @@ pub struct Extensions {
 impl Default for Extensions {
     fn default() -> Self {
         Extensions {
-            functions: Functions::built_in(),
+            functions: Functions::default(),
             tables: Vec::new(),
             connectors: CONNECTORS.to_vec(),
         }
@@ -49,8 +53,11 @@ impl Default for Extensions {
 /// The tables, settings and queries of a text.
 pub struct Script {
     catalog: Catalog,
-    connectors: Vec<Listed>,
-    queries: Vec<(Statement, Target, Query)>,
+    queries: Vec<WrittenQuery>,
+    /// The output of its `SHOW`, `DESCRIBE` and `EXPLAIN`.
+    pub reports: Vec<String>,
+    /// The mistakes that were found before planning. They are reported with the others.
+    problems: Vec<Problem>,
     pub settings: Settings,
     /// The variables of the environment that its options use.
     pub variables: Vec<String>,
@@ -61,131 +68,127 @@ pub struct Script {
     warnings: Vec<String>,
 }
 
-/// The receiver of one query.
+struct WrittenQuery {
+    statement: Statement,
+    target: Target,
+}
+
+/// A query with its receiver.
 enum Target {
-    Table { name: String, columns: Vec<String> },
-    Reader,
+    Table(Arc<Table>, Insertion),
+    Reader(Query),
 }
 
 impl Script {
-    pub fn read(text: &str, extensions: Extensions) -> PlanResult<Self> {
-        let Extensions { functions, tables, connectors } = extensions;
-        on_large_stack(|| {
-            let mut script = Script {
-                catalog: Catalog::new(functions),
-                connectors,
-                queries: Vec::new(),
-                settings: Settings::new(Options::default())?,
-                variables: Vec::new(),
-                literal_secrets: Vec::new(),
-                shown: String::new(),
-                warnings: Vec::new(),
-            };
-            tables.into_iter().try_for_each(|table| script.catalog.add(table))?;
-
-            for statement in parse::split(text)? {
-                let query = script
-                    .apply(statement.parse()?)
-                    .map_err(|problem| statement.locate(problem))?;
-                script.queries.extend(query.map(|(target, query)| (statement, target, query)));
-            }
-            if script.queries.is_empty() {
-                refuse!("the script has nothing to run; add a SELECT or an INSERT INTO");
-            }
-
-            script.warnings.append(script.catalog.warnings());
-            script.settings = Settings::new(script.settings.options)?;
-            script.shown = without_secrets(text, &script.literal_secrets, &script.connectors);
-            Ok(script)
+    fn new(catalog: Catalog) -> PlanResult<Self> {
+        Ok(Script {
+            catalog,
+            queries: Vec::new(),
+            reports: Vec::new(),
+            problems: Vec::new(),
+            settings: Settings::new(Options::default())?,
+            variables: Vec::new(),
+            literal_secrets: Vec::new(),
+            shown: String::new(),
+            warnings: Vec::new(),
         })
     }
 
-    fn apply(&mut self, command: Command) -> PlanResult<Option<(Target, Query)>> {
-        match command {
-            Command::Nothing => {}
-            Command::Set(mut setting) => {
-                self.expand(&mut setting)?;
-                self.settings.options.0.push(setting);
-            }
-            Command::Function(name)
-                if self.catalog.functions.get(&name.to_lowercase()).is_some() => {}
-            Command::Function(name) => {
-                refuse!(near: &name, "the function '{name}' can't be loaded from Java; write it in Rust, and add it with Sql::function(..)")
-            }
-            Command::Table { definition, may_exist: true }
-                if self.catalog.has(&definition.name) => {}
-            Command::Table { mut definition, .. } => {
-                definition.options.iter_mut().try_for_each(|option| self.expand(option))?;
-                self.catalog.define(
-                    Table::new(&definition, &self.connectors, &mut self.warnings)?,
-                    *definition,
-                )?;
-            }
-            Command::View { name, may_exist: true, .. } if self.catalog.has(&name) => {}
-            Command::View { name, columns, query, .. } => {
-                self.catalog.add_view(&name, &columns, query)?
-            }
-            Command::Insert { table, columns, query } => {
-                return Ok(Some((
-                    Target::Table { name: table, columns },
-                    self.catalog.plan(query, None)?,
-                )));
-            }
-            Command::Select(query) => {
-                return Ok(Some((Target::Reader, self.catalog.plan(query, None)?)));
+    /// Reads some statements of a text.
+    pub fn read(statements: &[Statement], text: &str, extensions: Extensions) -> PlanResult<Self> {
+        let mut script = on_large_stack(|| Script::of(statements, extensions))?;
+        script.shown = without_secrets(text, &script.literal_secrets, &script.catalog.connectors);
+        Ok(script)
+    }
+
+    pub fn print_reports(&self) -> tidegate::Result {
+        Ok(tidegate::stdout::print(format_args!("{}", self.reports.join("\n")))?)
+    }
+
+    /// Returns `true` if its `SELECT` must wait for an `INSERT` before it.
+    pub fn reads_own_output(&self) -> bool {
+        let mut written = Vec::new();
+        for WrittenQuery { target, .. } in &self.queries {
+            match target {
+                Target::Table(table, _) => written.push(table),
+                Target::Reader(query) => {
+                    let is_output =
+                        |read: &Arc<Table>| written.iter().any(|table| read.reads_output_of(table));
+                    return tables_in(query).iter().any(is_output);
+                }
             }
         }
-        Ok(None)
+        false
     }
 
-    fn expand(&mut self, option: &mut Setting) -> PlanResult {
-        if has_literal_secret(&option.name, &option.value, &self.connectors) {
-            self.literal_secrets.push(option.clone());
-        }
-        self.variables.extend(option.expand()?);
-        Ok(())
+    /// Plans all queries, for a job in which their uids start with `prefix`. The script's own settings override the `edition`.
+    pub fn plan(&self, reader: &Reader<'_>, prefix: &str, edition: Edition) -> PlanResult<Plan> {
+        let planned = on_large_stack(|| self.plan_queries(&self.queries, reader, prefix, edition));
+        Problem::all(self.problems.iter().chain(planned.as_ref().err()).cloned().collect())?;
+        planned
     }
 
-    /// Plans all queries, for a job in which their uids start with `prefix`. The script's own setting overrides `joins`.
-    pub fn plan(&self, reader: &Reader<'_>, prefix: &str, joins: JoinPlan) -> PlanResult<Plan> {
-        let joins = self.settings.join_plan.unwrap_or(joins);
-        on_large_stack(|| {
-            let mut plan = Plan { warnings: self.warnings.clone(), ..Plan::default() };
-            let mut planner = Planner::new(&self.catalog, &self.settings, prefix, joins);
-
-            for (statement, target, query) in &self.queries {
-                let planned = match target {
-                    Target::Table { name, columns } => {
-                        self.add_insert(&mut planner, &mut plan, name, columns, query)
-                    }
-                    Target::Reader => add_select(&mut planner, &mut plan, reader, query),
-                };
-                planned
-                    .and_then(|()| check_files(&planner, &plan))
-                    .map_err(|problem| statement.locate(problem))?;
-            }
-
-            plan.has_found_keys = planner.has_found_keys;
-            planner.finish(&mut plan)?;
-            Ok(plan)
-        })
-    }
-
-    fn add_insert(
+    fn plan_queries(
         &self,
-        planner: &mut Planner<'_>,
-        plan: &mut Plan,
-        name: &str,
-        columns: &[String],
-        query: &Query,
-    ) -> PlanResult {
-        let table = &self.catalog.table(name)?.table;
-        if plan.inserts.iter().any(|(other, _)| other.name == name) {
-            refuse!(near: name, "two statements write to '{name}'; make them one, with UNION ALL");
+        queries: &[WrittenQuery],
+        reader: &Reader<'_>,
+        prefix: &str,
+        edition: Edition,
+    ) -> PlanResult<Plan> {
+        let mut plan = Plan { warnings: self.warnings.clone(), ..Plan::default() };
+        let mut planner = Planner::new(&self.catalog, &self.settings, prefix, edition);
+        let mut problems = Vec::new();
+
+        for (index, WrittenQuery { statement, target }) in queries.iter().enumerate() {
+            let mut planned = target.check_tables().and_then(|()| match target {
+                Target::Reader(query) => add_select(&mut planner, &mut plan, reader, query),
+                // The first statement for a table has taken the others along.
+                Target::Table(table, _)
+                    if insertions_into(table, &queries[..index]).next().is_some() =>
+                {
+                    Ok(())
+                }
+                Target::Table(table, _) => {
+                    let answer = planner.insert(table, insertions_into(table, queries))?;
+                    plan.inserts.push((table.clone(), answer));
+                    Ok(())
+                }
+            });
+            if problems.is_empty() {
+                planned = planned.and_then(|()| check_files(&planner, &plan));
+            }
+            problems.extend(planned.err().map(|problem| statement.locate(problem)));
         }
-        plan.inserts.push((table.clone(), planner.insert(table, columns, query)?));
-        Ok(())
+
+        Problem::all(problems)?;
+        planner.finish(&mut plan)?;
+        Ok(plan)
     }
+}
+
+impl Target {
+    /// Reports the options of all tables that it uses.
+    fn check_tables(&self) -> PlanResult {
+        let tables = match self {
+            Target::Reader(query) => tables_in(query),
+            Target::Table(table, insertion) => {
+                [tables_in(&insertion.query), vec![table.clone()]].concat()
+            }
+        };
+        Problem::all(tables.iter().filter_map(|table| table.problem.clone()).collect())
+    }
+}
+
+fn insertions_into<'a>(
+    table: &Arc<Table>,
+    queries: &'a [WrittenQuery],
+) -> impl Iterator<Item = (&'a Statement, &'a Insertion)> {
+    queries.iter().filter_map(move |query| match &query.target {
+        Target::Table(other, insertion) if Arc::ptr_eq(table, other) => {
+            Some((&query.statement, insertion))
+        }
+        _ => None,
+    })
 }
 
 fn add_select(
@@ -196,7 +199,7 @@ fn add_select(
 ) -> PlanResult {
     plan.select = Some(match reader {
         _ if plan.select.is_some() => refuse!(
-            "a script has only one SELECT; write the others with INSERT INTO, or run them one by one"
+            "this job can have only one SELECT; write the others with INSERT INTO, or run them one by one"
         ),
         Reader::Terminal { has_checkpoints } => planner.print(query, *has_checkpoints)?,
         Reader::Program { fields, wish } => planner.for_program(query, fields, wish)?,

@@ -1,7 +1,14 @@
-//! The settings of `SET`. They hold for the whole script, wherever they stand.
+//! The settings of `SET`. They hold for a whole job, wherever they stand.
 
-use crate::options::{Options, Setting, is_listed};
+mod flink;
+mod job;
+
+pub use flink::{present_name, translate};
+pub use job::{CHECKPOINT_FOLDER, CHECKPOINT_INTERVAL, is_of_job};
+
+use crate::options::{Options, Setting};
 use crate::problem::PlanResult;
+use crate::row::zones::{LocalZone, Zone};
 use tidegate::prelude::*;
 
 /// Tells whether the time to live also applies to changing rows that are summed or ranked.
@@ -10,7 +17,11 @@ pub const COUNTED_ROWS: &str = "table.exec.state.ttl.counted-rows";
 /// Chooses the [`JoinPlan`].
 pub const JOIN_PLAN: &str = "table.exec.join-plan";
 
-const KNOWN: &[&str] = &[
+pub const TIME_ZONE: &str = "table.local-time-zone";
+pub const PARTITION_FOLDERS: &str = "table.exec.sink.partition-folders";
+const NOT_NULL_ENFORCER: &str = "table.exec.sink.not-null-enforcer";
+
+const OF_QUERIES: &[&str] = &[
     "execution.runtime-mode",
     "table.exec.state.ttl",
     COUNTED_ROWS,
@@ -18,23 +29,18 @@ const KNOWN: &[&str] = &[
     "table.exec.source.idle-timeout",
     "table.exec.on-error",
     "table.exec.dead-letters.path",
-    "table.local-time-zone",
+    TIME_ZONE,
+    PARTITION_FOLDERS,
+    NOT_NULL_ENFORCER,
 ];
-/// Options of the job, which the command line overrides.
-pub const OF_JOB: &[&str] = &[
-    "pipeline.name",
-    "parallelism.default",
-    "execution.checkpointing.interval",
-    "execution.checkpointing.dir",
-];
-/// These tune Flink, and change no answer.
-const IGNORED: &[&str] = &[
-    "sql-client.*",
-    "table.exec.mini-batch.*",
-    "table.optimizer.*",
-    "table.dml-sync",
-    "pipeline.object-reuse",
-];
+
+/// The defaults by which a script is planned. Saved state may fit only those that wrote it.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Edition {
+    /// As in version 0.1.1: joins as they are written, and files without folders for their partitions.
+    First,
+    Present,
+}
 
 /// The way in which joins get their order and their keys. Saved state fits only the one that wrote it.
 #[derive(Clone, Copy, PartialEq)]
@@ -50,6 +56,10 @@ pub struct Settings {
     pub time_to_live: Option<i64>,
     pub keeps_counted_rows: bool,
     pub join_plan: Option<JoinPlan>,
+    pub has_partition_folders: Option<bool>,
+    pub zone: LocalZone,
+    /// A row with `NULL` for a required column of its target is dropped, and is no error.
+    pub drops_incomplete_rows: bool,
     pub idle_timeout: Option<Duration>,
     pub dead_letters: Option<DeadLetters>,
     pub options: Options,
@@ -57,16 +67,10 @@ pub struct Settings {
 
 impl Settings {
     pub fn new(options: Options) -> PlanResult<Self> {
-        options.allow_only(&[KNOWN, OF_JOB, IGNORED])?;
-        if let Some(zone) = options
-            .get("table.local-time-zone")
-            .filter(|zone| !is_listed(&zone.value, &["UTC", "GMT", "Etc/UTC"]))
-        {
-            return Err(zone.invalid(
-                "'UTC', the only zone that is supported; add an INTERVAL for a fixed offset",
-            ));
-        }
-
+        let zone = options.read(TIME_ZONE, |setting| {
+            Zone::named(&setting.value)
+                .ok_or_else(|| setting.invalid("a zone such as 'America/New_York' or 'GMT+05:30'"))
+        })?;
         let positive = |name| {
             options.read(name, Setting::duration).map(|time| time.filter(|time| !time.is_zero()))
         };
@@ -78,7 +82,10 @@ impl Settings {
         let path =
             options.text("table.exec.dead-letters.path").unwrap_or("dead-letters.jsonl".to_owned());
 
-        Ok(Settings {
+        let settings = Settings {
+            zone: zone.filter(|zone| !zone.is_utc()),
+            has_partition_folders: options.read(PARTITION_FOLDERS, Setting::flag)?,
+            drops_incomplete_rows: is(NOT_NULL_ENFORCER, "error", "drop")?,
             is_batch: is("execution.runtime-mode", "streaming", "batch")?,
             time_to_live: positive("table.exec.state.ttl")?.map(|time| time.as_millis() as i64),
             keeps_counted_rows: !is(COUNTED_ROWS, "keep", "forget")?,
@@ -90,32 +97,12 @@ impl Settings {
             dead_letters: is("table.exec.on-error", "fail", "dead-letters")?
                 .then(|| DeadLetters::file(path)),
             options,
-        })
+        };
+        settings.configure(&mut Default::default(), true)?;
+        Ok(settings)
     }
 
     pub fn on_error(&self) -> OnError {
         self.dead_letters.clone().map_or(OnError::Fail, OnError::from)
-    }
-
-    /// Sets the options of the job that the command line has left open.
-    pub fn complete(&self, job: &mut EnvArgs) -> PlanResult {
-        let parallelism = self.options.read("parallelism.default", |setting| {
-            setting
-                .value
-                .parse()
-                .ok()
-                .filter(|number| (1..=32_768).contains(number))
-                .ok_or_else(|| setting.invalid("a number from 1 to 32768"))
-        })?;
-        let interval = self.options.read("execution.checkpointing.interval", Setting::duration)?;
-        let folder = self.options.text("execution.checkpointing.dir");
-
-        let checkpoints = &mut job.checkpoints;
-        job.parallelism = job.parallelism.or(parallelism);
-        checkpoints.checkpoint_interval = checkpoints
-            .checkpoint_interval
-            .or(interval.map(|interval| interval.as_millis() as u64));
-        checkpoints.checkpoint_dir = checkpoints.checkpoint_dir.take().or(folder.map(Into::into));
-        Ok(())
     }
 }

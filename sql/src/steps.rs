@@ -20,15 +20,17 @@ mod scan;
 mod temporal;
 mod top;
 mod union;
+mod unnest;
 mod window;
 
-pub use output::Wish;
+pub use clauses::{interval, with_plain_windows};
+pub use output::{Insertion, Wish, tables_in};
 
 use crate::catalog::{Catalog, CatalogTable};
 use crate::operators::stateful::Timing;
 use crate::problem::{PlanResult, refuse};
 use crate::row::Row;
-use crate::settings::{JoinPlan, Settings};
+use crate::settings::{Edition, JoinPlan, Settings};
 use crate::tables::Table;
 use columns::{ColumnInfo, Id, conjuncts, resolve};
 use datafusion_expr::{Distinct, Expr, LogicalPlan};
@@ -50,6 +52,7 @@ enum Step {
     Aggregate(aggregate::AggregateStep),
     Top(top::TopStep),
     Join(join::JoinStep),
+    Unnest(unnest::UnnestStep),
 }
 
 /// A step, with the filters and expressions over its columns that no later step has taken yet.
@@ -149,8 +152,9 @@ pub struct Planner<'a> {
     /// The input ends, and nobody wants the answers before that. So steps emit only then, and no row changes.
     is_final: bool,
     join_plan: JoinPlan,
+    edition: Edition,
     /// The plan differs from the one as written.
-    pub has_found_keys: bool,
+    has_found_keys: bool,
     warnings: Vec<String>,
 }
 
@@ -159,8 +163,9 @@ impl<'a> Planner<'a> {
         catalog: &'a Catalog,
         settings: &'a Settings,
         prefix: &'a str,
-        join_plan: JoinPlan,
+        edition: Edition,
     ) -> Self {
+        let usual = if edition == Edition::First { JoinPlan::AsWritten } else { JoinPlan::ByKeys };
         Planner {
             catalog,
             settings,
@@ -171,14 +176,28 @@ impl<'a> Planner<'a> {
             scope: Vec::new(),
             uids: HashMap::new(),
             is_final: false,
-            join_plan,
+            join_plan: settings.join_plan.unwrap_or(usual),
+            edition,
             has_found_keys: false,
             warnings: Vec::new(),
         }
     }
 
     /// Returns the rows of `plan` that meet some conditions over its results.
-    fn lower(&mut self, plan: &LogicalPlan, mut conditions: Vec<Expr>) -> PlanResult<Relation> {
+    fn lower(&mut self, plan: &LogicalPlan, conditions: Vec<Expr>) -> PlanResult<Relation> {
+        // A random number is the same only between two steps, so its condition stays with its other uses.
+        let (staying, moving): (Vec<_>, Vec<_>) =
+            conditions.into_iter().partition(flow::reads_ambient);
+        let mut relation = self.lower_node(plan, moving)?;
+        relation.filters.extend(relation.bind_all(&staying, plan)?);
+        Ok(relation)
+    }
+
+    fn lower_node(
+        &mut self,
+        plan: &LogicalPlan,
+        mut conditions: Vec<Expr>,
+    ) -> PlanResult<Relation> {
         let below = |values: &[Expr]| {
             conditions
                 .iter()
@@ -207,11 +226,14 @@ impl<'a> Planner<'a> {
             LogicalPlan::Projection(node) if window::is_window_table(node) => {
                 return self.window_table(node, &conditions);
             }
+            LogicalPlan::Projection(node) if unnest::is_unnest(node) => {
+                return self.unnest(node, conditions);
+            }
             LogicalPlan::Projection(node) => {
                 let input = self.lower(&node.input, below(&node.expr)?)?;
                 return Ok(Relation { outputs: input.bind_all(&node.expr, &node.input)?, ..input });
             }
-            LogicalPlan::TableScan(node) => self.scan(node.table_name.table())?,
+            LogicalPlan::TableScan(node) => self.scan(CatalogTable::of(node))?,
             LogicalPlan::Values(node) => self.values(&node.values)?,
             LogicalPlan::EmptyRelation(_) => self.values(&[Vec::new()])?,
             LogicalPlan::Union(node) => self.union(node)?,

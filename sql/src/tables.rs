@@ -6,14 +6,18 @@ mod connector;
 mod custom;
 mod declared;
 mod files;
+mod flink_options;
 mod format;
+mod generated;
 mod iceberg;
 pub mod inference;
 mod kafka;
 pub mod lookup;
 mod messages;
+mod metadata;
 mod postgres;
 mod print;
+mod raw;
 mod redis;
 mod sink;
 pub mod source;
@@ -22,15 +26,19 @@ pub mod watermarks;
 pub use connector::{Listed, Writing};
 pub use custom::{Connector, DeclaredTable};
 pub use declared::{OptionKind, TableOption};
+pub use iceberg::options_in_iceberg_catalog;
+pub use metadata::with_constant_metadata;
 
-use crate::options::{Options, Setting, is_listed};
+use crate::options::{Options, Setting};
 use crate::parse::{ColumnSource, TableDefinition};
 use crate::problem::{PlanResult, Problem, refuse};
+use crate::row::zones::{self, LocalZone};
 use crate::row::{RowChange, types};
 use arrow::datatypes::{DataType, Fields};
 use connector::{
     Abilities, CONNECTOR, Declaration, IDLE_TIMEOUT, OfProgram, Reads, TableConnector,
 };
+use metadata::{Metadata, MetadataColumn};
 use std::any::Any;
 use tidegate::prelude::*;
 
@@ -46,23 +54,10 @@ pub const CONNECTORS: &[Listed] = &[
     postgres::POSTGRES_CDC,
     iceberg::ICEBERG,
     redis::REDIS,
+    generated::DATAGEN,
+    generated::FAKER,
     print::PRINT,
     print::BLACKHOLE,
-];
-
-/// Options of Flink that change no row. A connector ignores them unless it declares them.
-const IGNORED_OPTIONS: &[&str] = &[
-    "sink.parallelism",
-    "scan.parallelism",
-    "sink.buffer-flush.*",
-    "sink.max-retries",
-    "lookup.*",
-    "scan.fetch-size",
-    "driver",
-    "sink.partition-commit.*",
-    "partition.time-extractor.*",
-    "sink.rolling-policy.check-interval",
-    "decoding.plugin.name",
 ];
 
 /// A table that a connector reads or writes.
@@ -70,6 +65,12 @@ pub struct Table {
     pub name: String,
     /// All but the computed columns.
     pub columns: Fields,
+    /// The same with their time zones.
+    pub query_columns: Fields,
+    /// The reason why it has no connector.
+    pub problem: Option<Problem>,
+    /// The `CREATE TABLE` of a topic whose columns are inferred.
+    pub inferred_declaration: Option<String>,
     pub key: Vec<usize>,
     pub watermark_delay: Option<i64>,
     pub idle_timeout: Option<Duration>,
@@ -78,23 +79,6 @@ pub struct Table {
     connector: Box<dyn TableConnector>,
     /// Warnings about inferred types, each with the column that it concerns, or none for the whole file.
     doubts: Vec<(Option<usize>, String)>,
-}
-
-/// A column that comes from the place of a record, not from its content.
-#[derive(Clone, Copy)]
-struct MetadataColumn {
-    column: usize,
-    content: Metadata,
-    is_virtual: bool,
-}
-
-/// The content of such a column.
-#[derive(Clone, Copy, PartialEq)]
-enum Metadata {
-    Time,
-    Topic,
-    Partition,
-    Offset,
 }
 
 /// The rows that can be written to a table.
@@ -111,7 +95,10 @@ impl Table {
     fn of(name: &str, columns: Fields, connector: impl TableConnector) -> Self {
         Table {
             name: name.to_owned(),
-            columns,
+            columns: zones::strip_all(&columns),
+            query_columns: columns,
+            problem: None,
+            inferred_declaration: None,
             key: Vec::new(),
             declared_times: Vec::new(),
             watermark_delay: None,
@@ -126,102 +113,74 @@ impl Table {
         Table::of(name, columns, OfProgram { is_bounded })
     }
 
-    pub fn new(
-        definition: &TableDefinition,
-        connectors: &[Listed],
-        warnings: &mut Vec<String>,
-    ) -> PlanResult<Self> {
-        let mut options =
-            Options(definition.options.iter().cloned().map(with_present_name).collect());
-        let mut table = Table::with_columns(definition)?;
-        let choices: Vec<_> = connectors.iter().map(|listed| (listed.name, listed)).collect();
-        let listed = options.required(CONNECTOR)?.choice(&choices)?;
-
-        let declared: Vec<_> = listed.options().map(|option| option.name).collect();
-        let ignored: Vec<_> = options
-            .0
-            .extract_if(.., |option| {
-                is_listed(&option.name, IGNORED_OPTIONS) && !is_listed(&option.name, &declared)
-            })
-            .map(|option| option.name)
-            .collect();
-        if !ignored.is_empty() {
-            warnings.push(format!(
-                "these options of '{}' have no effect: {}",
-                definition.name,
-                ignored.join(", ")
-            ));
-        }
-
-        table.idle_timeout =
-            options.read(IDLE_TIMEOUT, Setting::duration)?.filter(|timeout| !timeout.is_zero());
-
-        options.0.splice(..0, listed.options().filter_map(TableOption::default_setting));
-
-        let partitions = &definition.partitions;
-        table.connector = (listed.open)(Declaration {
-            listed,
-            table: &table,
-            partitions,
-            options: &options,
-            warnings,
-        })?;
-        table.check_metadata()?;
-        Ok(table)
-    }
-
-    fn with_columns(definition: &TableDefinition) -> PlanResult<Self> {
+    /// Creates a table without a connector.
+    pub fn with_columns(name: &str, definition: &TableDefinition) -> PlanResult<Self> {
         let mut columns = Vec::new();
-        let mut metadata = Vec::new();
         let mut declared_times = Vec::new();
 
         for (name, source) in &definition.columns {
             match source {
                 ColumnSource::Computed(_) => {}
-                ColumnSource::Stored { data_type, is_nullable, times } => {
+                ColumnSource::Stored { data_type, is_nullable, times, .. } => {
                     declared_times.extend_from_slice(times);
-                    columns.push(
-                        types::column(name, data_type.clone())
-                            .with_nullable(*is_nullable && !definition.key.contains(name)),
-                    );
+                    let is_nullable = *is_nullable && !definition.key.contains(name);
+                    columns.push(types::column(name, data_type.clone()).with_nullable(is_nullable));
                 }
-                ColumnSource::Metadata { data_type, key, is_virtual } => {
-                    // The times of records have milliseconds.
-                    let is_time = matches!(data_type, DataType::Timestamp(..));
-                    let data_type = if is_time { &types::TIMESTAMP } else { data_type };
-                    metadata.push(MetadataColumn {
-                        column: columns.len(),
-                        content: Metadata::named(key, data_type)?,
-                        is_virtual: *is_virtual,
-                    });
-                    columns.push(types::column(name, data_type.clone()));
+                // The times of records have milliseconds.
+                ColumnSource::Metadata { data_type: time @ DataType::Timestamp(..), .. } => {
+                    columns
+                        .push(types::column(name, zones::with(&types::TIMESTAMP, zones::of(time))));
+                }
+                ColumnSource::Metadata { data_type, .. } => {
+                    columns.push(types::column(name, data_type.clone()))
                 }
             }
         }
 
-        let mut table = Table {
-            metadata,
-            declared_times,
-            ..Table::of(&definition.name, columns.into(), BlackHole)
-        };
+        let mut table = Table { declared_times, ..Table::of(name, columns.into(), BlackHole) };
         table.key =
             definition.key.iter().map(|name| table.column(name)).collect::<PlanResult<_>>()?;
-        if table.physical().is_empty() {
-            refuse!("a table needs a column that is neither computed nor METADATA");
-        }
         Ok(table)
     }
 
-    fn check_metadata(&self) -> PlanResult {
-        for MetadataColumn { column, content, .. } in &self.metadata {
-            let is_known = self.abilities().has_message_metadata
-                || self.reads_changes() && *content == Metadata::Time;
-            if !is_known || self.key.contains(column) {
-                let name = self.columns[*column].name();
-                refuse!(near: name, "'{name}' can't be METADATA of this table, or of its PRIMARY KEY; remove it");
-            }
+    /// Gives it the connector that its options describe.
+    pub fn connect(
+        &mut self,
+        definition: &TableDefinition,
+        connectors: &[Listed],
+        zone: LocalZone,
+        warnings: &mut Vec<String>,
+    ) -> PlanResult {
+        let mut written = Options(definition.options.clone());
+        // That was its name before Flink 1.11.
+        written
+            .0
+            .iter_mut()
+            .filter(|option| option.name == "connector.type")
+            .for_each(|option| option.name = CONNECTOR.to_owned());
+
+        let choices: Vec<_> = connectors.iter().map(|listed| (listed.name, listed)).collect();
+        let listed = written.required(CONNECTOR)?.choice(&choices)?;
+        if listed.options == kafka::KAFKA.options {
+            kafka::logins::translate(&mut written)?;
         }
-        Ok(())
+        let mut options = flink_options::translate(&self.name, listed, written.0, warnings)?;
+        options.0.splice(..0, listed.options().filter_map(TableOption::default_setting));
+
+        self.find_metadata(definition, zone)?;
+        self.idle_timeout =
+            options.read(IDLE_TIMEOUT, Setting::duration)?.filter(|timeout| !timeout.is_zero());
+        self.connector = (listed.open)(Declaration {
+            listed,
+            name: &definition.name,
+            table: self,
+            partitions: &definition.partitions,
+            lengths: &definition.lengths(),
+            options: &options,
+            zone,
+            warnings,
+        })?;
+        self.check_metadata()
     }
 
     pub fn column(&self, name: &str) -> PlanResult<usize> {
@@ -232,7 +191,7 @@ impl Table {
     }
 
     /// Returns the columns that its records contain.
-    fn physical(&self) -> Vec<usize> {
+    pub fn physical(&self) -> Vec<usize> {
         (0..self.columns.len())
             .filter(|column| self.metadata.iter().all(|metadata| metadata.column != *column))
             .collect()
@@ -243,7 +202,7 @@ impl Table {
         self.physical().into_iter().filter(|column| !self.key.contains(column)).collect()
     }
 
-    fn abilities(&self) -> Abilities {
+    pub fn abilities(&self) -> Abilities {
         self.connector.abilities(self)
     }
 
@@ -258,6 +217,19 @@ impl Table {
     /// Returns `true` if its source emits upserts, and deletions that have only the key.
     pub fn reads_changes(&self) -> bool {
         self.abilities().reads == Some(Reads::Changes)
+    }
+
+    /// Returns `true` if its source emits changes with their whole old rows.
+    pub fn reads_versions(&self) -> bool {
+        self.abilities().reads == Some(Reads::Versions)
+    }
+
+    pub fn prints(&self) -> bool {
+        self.connector_as::<print::Printed>().is_some()
+    }
+
+    pub fn has_partitioned_files(&self) -> bool {
+        self.connector_as().is_some_and(files::Files::is_partitioned)
     }
 
     pub fn is_of_program(&self) -> bool {
@@ -285,6 +257,7 @@ impl Table {
     }
 
     pub fn check_readable(&self) -> PlanResult {
+        self.problem.clone().map_or(Ok(()), Err)?;
         match self.abilities().reads {
             None => Err(self.unreadable()),
             Some(Reads::Changes) if self.key.is_empty() => {
@@ -322,7 +295,7 @@ impl Table {
         if let Some(metadata) = self
             .metadata
             .iter()
-            .find(|metadata| !metadata.is_virtual && metadata.content != Metadata::Time)
+            .find(|metadata| !metadata.is_virtual && !metadata.content.is_writable())
         {
             refuse!(
                 "the column '{}' can't be written; declare it as VIRTUAL",
@@ -340,38 +313,4 @@ impl Table {
             _ => self.name == written.name && self.is_bounded(),
         }
     }
-}
-
-impl Metadata {
-    fn named(key: &str, data_type: &DataType) -> PlanResult<Self> {
-        let (content, expected) = match key {
-            "timestamp" | "op_ts" | "value.source.timestamp" => (Metadata::Time, types::TIMESTAMP),
-            "topic" => (Metadata::Topic, DataType::Utf8),
-            "partition" if *data_type == DataType::Int32 => (Metadata::Partition, DataType::Int32),
-            "partition" => (Metadata::Partition, DataType::Int64),
-            "offset" => (Metadata::Offset, DataType::Int64),
-            _ => {
-                return Err(Problem::unknown(
-                    "metadata",
-                    key,
-                    ["timestamp", "topic", "partition", "offset"],
-                ));
-            }
-        };
-
-        if *data_type != expected {
-            refuse!(near: key, "the metadata '{key}' is {}; declare its column so", types::name(&expected));
-        }
-        Ok(content)
-    }
-}
-
-/// Translates the names that options had before Flink 1.11.
-fn with_present_name(mut option: Setting) -> Setting {
-    let renamed =
-        [("connector.type", "connector"), ("connector.path", "path"), ("format.type", "format")];
-    if let Some((_, present)) = renamed.iter().find(|(former, _)| *former == option.name) {
-        option.name = (*present).to_owned();
-    }
-    option
 }

@@ -2,7 +2,8 @@
 
 use crate::lake::Lake;
 use integration_tests::kafka::{Topic, broker};
-use integration_tests::processes::sql_program;
+use integration_tests::processes::{Running, run_command, sql_program};
+use integration_tests::until;
 use serde_json::{Value, json};
 
 const WITH: &str = "WITH ('connector' = 'iceberg', 'uri' = '${CATALOG}', 'catalog-database' = '@')";
@@ -33,6 +34,7 @@ fn each_type_arrives_whole() {
         ("TIMESTAMP(0)", "'2026-01-02 03:04:05'", "2026-01-02 03:04:05+00:00"),
         ("TIMESTAMP(6)", "'2026-01-02 03:04:05.000006'", "2026-01-02 03:04:05.000006+00:00"),
         ("ARRAY<INT>", "ARRAY[1, 2]", "[1, 2]"),
+        ("MAP<INT, STRING>", "MAP[1, 'a']", "[(1, 'a')]"),
         ("DOUBLE", "NULL", "None"),
     ];
     let declared: Vec<_> =
@@ -46,6 +48,31 @@ fn each_type_arrives_whole() {
     );
     assert_eq!(rows_after(&lake, &script), json!([columns.map(|(.., read)| read)]));
     assert_eq!(lake.python("show(catalog().load_table('@.t').spec().fields[0].name)"), "c7");
+}
+
+#[test]
+fn a_table_of_a_catalog_is_filled_once_through_a_kill() {
+    let Some((program, lake)) = sql_program().zip(Lake::new()) else { return };
+    let script = lake.expand(
+        "SET pipeline.name = lake; SET state.checkpoints.dir = checkpoints; SET execution.checkpointing.interval = 100ms;
+         CREATE TABLE g (n INT) WITH ('connector' = 'datagen', 'fields.n.kind' = 'sequence', 'fields.n.start' = '1', 'fields.n.end' = '9000');
+         CREATE CATALOG c WITH ('type' = 'iceberg', 'catalog-type' = 'rest', 'uri' = '${CATALOG}');
+         CREATE TABLE c.`@`.t WITH ('sink.rolling-policy.rollover-interval' = '1 s', 'commit.retry.num-retries' = '9') AS SELECT * FROM g",
+    );
+
+    let job = Running(lake.command(&program).args([&script, "--source-rate=50"]).spawn().unwrap());
+    let has_rows =
+        "show(catalog().table_exists('@.t') and len(catalog().load_table('@.t').snapshots()) > 0)";
+    until("the first commit", || lake.python(has_rows) == true);
+    drop(job);
+
+    let ended =
+        run_command(lake.command(&program).args([&script, "--restore=latest", "--parallelism=3"]));
+    let found = lake.python(
+        "table = catalog().load_table('@.t')
+         show([sorted(table.scan().to_arrow()['n'].to_pylist()) == list(range(1, 9001)), table.properties['commit.retry.num-retries']])",
+    );
+    assert_eq!(found, json!([true, "9"]), "{ended:?}");
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! Gives types to the planner's expressions, and turns them into formulas.
 
-use super::{Formula, Output, Path};
-use crate::functions::markers::END_OF_KEYS;
+use super::{Formula, Input, Output, Path};
+use crate::functions::ambient::Ambient;
+use crate::functions::markers::{END_OF_KEYS, WINDOW_BOUNDS};
 use crate::functions::typed::Typed;
 use crate::functions::{Functions, operators};
 use crate::problem::{PlanResult, Position, refuse};
@@ -18,7 +19,7 @@ pub type FindColumn<'a> = dyn Fn(&Column) -> (usize, DataType) + 'a;
 pub struct Compiler<'a> {
     functions: &'a Functions,
     find_column: &'a FindColumn<'a>,
-    inputs: Vec<Path>,
+    inputs: Vec<Input>,
     fields: Vec<Field>,
 }
 
@@ -61,13 +62,17 @@ impl<'a> Compiler<'a> {
             return self.operation(expr).map_err(|problem| problem.at(position_of(expr)));
         };
 
+        Ok(self.input(Input::Column(path), data_type))
+    }
+
+    fn input(&mut self, input: Input, data_type: DataType) -> Typed {
         let index =
-            self.inputs.iter().position(|known| *known == path).unwrap_or(self.inputs.len());
+            self.inputs.iter().position(|known| *known == input).unwrap_or(self.inputs.len());
         if index == self.inputs.len() {
-            self.inputs.push(path);
+            self.inputs.push(input);
             self.fields.push(types::column(&index.to_string(), data_type.clone()));
         }
-        Ok(Typed::column(index, data_type))
+        Typed::column(index, data_type)
     }
 
     /// Recognises a column or a field of one, which is read from the row without building an array of the whole.
@@ -124,13 +129,17 @@ impl<'a> Compiler<'a> {
             Expr::ScalarFunction(call) if call.name() == END_OF_KEYS => {
                 refuse!(near: "GROUP", "a selected column is not in GROUP BY; add it there, or use an aggregate")
             }
-            Expr::ScalarFunction(call) if call.name().starts_with('$') => {
+            Expr::ScalarFunction(call) if WINDOW_BOUNDS.contains(&call.name()) => {
                 refuse!(
                     "the start or end of a window needs a GROUP BY with that window, and the same arguments"
                 )
             }
             Expr::ScalarFunction(call) if let Some(bind) = self.functions.get(call.name()) => {
-                bind(self.all(&call.args)?)
+                let mut arguments = self.all(&call.args)?;
+                if let Some(ambient) = Ambient::of_call(call.name(), &arguments) {
+                    arguments[0] = self.input(Input::Ambient(ambient), DataType::Int64);
+                }
+                bind(arguments)
             }
             Expr::AggregateFunction(call) => {
                 refuse!(near: call.func.name(), "an aggregate belongs into SELECT or HAVING, and not into another one; use a subquery")

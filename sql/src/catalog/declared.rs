@@ -5,7 +5,7 @@ use crate::functions::aggregates::Aggregate;
 use crate::functions::markers::ROW_NUMBER;
 use crate::functions::typed::Typed;
 use crate::functions::{Binder, Functions, operators};
-use crate::row::types;
+use crate::row::{types, zones};
 use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion_common::{Column, DFSchema, Result, ScalarValue, TableReference, not_impl_err};
 use datafusion_expr::function::{AccumulatorArgs, PartitionEvaluatorArgs, WindowUDFFieldArgs};
@@ -38,8 +38,10 @@ pub fn rank(name: &str) -> Option<Arc<WindowUDF>> {
     (name == ROW_NUMBER).then(|| Arc::new(Rank.into()))
 }
 
-pub fn planner(functions: &Functions) -> Arc<dyn ExprPlanner> {
-    Arc::new(Planner { field: scalar(functions, "field").expect("it is built in") })
+pub fn planner() -> Arc<dyn ExprPlanner> {
+    Arc::new(Planner {
+        field: scalar(&Functions::built_in(None), "field").expect("it is built in"),
+    })
 }
 
 fn stand_in(literal: Option<&ScalarValue>, data_type: &DataType) -> Typed {
@@ -74,7 +76,8 @@ impl ScalarUDFImpl for Scalar {
             .iter()
             .zip(call.arg_fields)
             .map(|(literal, field)| stand_in(*literal, field.data_type()));
-        Ok(types::column(&self.name, (self.bind)(arguments.collect())?.data_type).into())
+        let result = (self.bind)(arguments.collect())?.data_type;
+        Ok(types::column(&self.name, zones::strip(&result)).into())
     }
 
     fn invoke_with_args(&self, _: ScalarFunctionArgs) -> Result<ColumnarValue> {
@@ -177,6 +180,10 @@ impl ExprPlanner for Planner {
             BinaryOperator::Divide => Operator::Divide,
             BinaryOperator::Modulo => Operator::Modulo,
             BinaryOperator::And | BinaryOperator::Or => Operator::And,
+            BinaryOperator::Lt
+            | BinaryOperator::LtEq
+            | BinaryOperator::Gt
+            | BinaryOperator::GtEq => Operator::Lt,
             _ => Operator::Eq,
         };
 

@@ -2,7 +2,7 @@
 
 use crate::problem::{PlanResult, refuse};
 use crate::row::decimal::{MAX_DIGITS, MIN_SCALE};
-use crate::row::types;
+use crate::row::{maps, types};
 use arrow::datatypes::DataType;
 
 /// A function of all rows in a group.
@@ -16,10 +16,15 @@ pub enum Aggregate {
     First,
     Last,
     List,
+    Array,
+    Collect,
     Spread { is_sample: bool, is_root: bool },
 }
 
-pub const ALL: [(&str, Aggregate); 12] = [
+/// The number of first names in [`ALL`] that a program can't give to its own functions.
+pub const RESERVED: usize = 12;
+
+pub const ALL: [(&str, Aggregate); 17] = [
     ("count", Aggregate::Count),
     ("sum", Aggregate::Sum),
     ("avg", Aggregate::Average),
@@ -32,6 +37,11 @@ pub const ALL: [(&str, Aggregate); 12] = [
     ("var_samp", Aggregate::Spread { is_sample: true, is_root: false }),
     ("stddev_pop", Aggregate::Spread { is_sample: false, is_root: true }),
     ("stddev_samp", Aggregate::Spread { is_sample: true, is_root: true }),
+    ("variance", Aggregate::Spread { is_sample: true, is_root: false }),
+    ("stddev", Aggregate::Spread { is_sample: true, is_root: true }),
+    ("array_agg", Aggregate::Array),
+    ("$array_agg", Aggregate::Array),
+    ("collect", Aggregate::Collect),
 ];
 
 impl Aggregate {
@@ -43,9 +53,14 @@ impl Aggregate {
         ALL.into_iter().find(|(_, known)| *known == self).map_or("", |(name, _)| name)
     }
 
-    /// Returns `true` if its result depends on the order of the rows, so that it can't take one back.
-    pub fn depends_on_order(self) -> bool {
-        matches!(self, Aggregate::First | Aggregate::Last | Aggregate::List)
+    /// Returns `true` if its result is one of the values.
+    pub fn chooses(self) -> bool {
+        matches!(self, Aggregate::Min | Aggregate::Max | Aggregate::First | Aggregate::Last)
+    }
+
+    /// Returns `true` if its result has all of them.
+    pub fn gathers(self) -> bool {
+        matches!(self, Aggregate::List | Aggregate::Array | Aggregate::Collect)
     }
 
     pub fn result_type(self, arguments: &[DataType]) -> PlanResult<DataType> {
@@ -55,6 +70,8 @@ impl Aggregate {
         Ok(match (self, arguments) {
             (Count, [_]) | (Sum | Average, [Null]) => Int64,
             (Min | Max | First | Last, [any]) => any.clone(),
+            (Array, [any]) => types::array_of(any.clone()),
+            (Collect, [any]) => maps::multiset_of(any.clone()),
             (List, [Utf8] | [Utf8, Utf8]) => Utf8,
             (Sum, [whole]) if whole.is_integer() => Int64,
             (Sum, [Decimal128(_, scale)]) => Decimal128(MAX_DIGITS as u8, *scale),

@@ -19,6 +19,12 @@ pub fn register(functions: &mut Functions) {
         case(vec![is_equal], vec![Typed::literal(&ScalarValue::Null), values[0].clone()])
     });
 
+    functions.add("elt(integer, text..)", |arguments| {
+        Typed::by_row(arguments, arrow::datatypes::DataType::Utf8, |values| {
+            let index = usize::try_from(values[0].int()).ok().filter(|index| *index > 0);
+            Ok(index.and_then(|index| values.get(index)).cloned().into())
+        })
+    });
     functions.add("greatest(value..)", |values| extreme(values, |values| values.iter().max()));
     functions.add("least(value..)", |values| extreme(values, |values| values.iter().min()));
 }

@@ -6,25 +6,32 @@ use super::{Functions, constant};
 use crate::parse::type_named;
 use crate::problem::PlanResult;
 use crate::row::cast::cast;
+use crate::row::zones::{self, LocalZone};
 use crate::row::{Value, ValueResult, time, types};
 use arrow::datatypes::DataType;
 
 pub fn register(functions: &mut Functions) {
-    functions.add("cast(value, text, integer?, condition?)", |arguments| {
-        convert(arguments, Typed::cast)
+    let zone = functions.zone;
+    functions.add("cast(value, text, integer?, condition?)", move |arguments| {
+        convert(arguments, zone, Typed::cast)
     });
-    functions.add("try_cast(value, text, integer?, condition?)", |arguments| {
-        convert(arguments, try_cast)
+    functions.add("try_cast(value, text, integer?, condition?)", move |arguments| {
+        convert(arguments, zone, try_cast)
+    });
+    functions.add("typeof(value)", |arguments| {
+        Ok(Typed::literal(&types::declared_name(&arguments[0].data_type).into()))
     });
 }
 
 fn convert(
     mut arguments: Vec<Typed>,
+    zone: LocalZone,
     cast: fn(Typed, &DataType) -> PlanResult<Typed>,
 ) -> PlanResult<Typed> {
-    let mut target = type_named(constant(&arguments.remove(1), "the type")?.text())?;
+    let mut target = type_named(constant(&arguments.remove(1), "the type")?.text(), zone)?;
     if let DataType::Timestamp(..) = target {
-        target = types::timestamp(digits_of_timestamp(&arguments));
+        target =
+            zones::with(&types::timestamp(digits_of_timestamp(&arguments)), zones::of(&target));
     }
     arguments[0] = cast(arguments[0].clone(), &target)?;
 

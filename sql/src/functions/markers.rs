@@ -2,14 +2,17 @@
 
 use super::Functions;
 use super::typed::Typed;
-use crate::row::types::TIMESTAMP;
-use arrow::datatypes::DataType;
+use crate::problem::{PlanResult, refuse};
+use crate::row::types::{self, TIMESTAMP};
+use arrow::datatypes::{DataType, FieldRef};
 
 pub const WINDOW_BOUNDS: [&str; 3] = ["$window_start", "$window_end", "$window_time"];
 /// A part of a join's condition, with the time of `FOR SYSTEM_TIME AS OF`.
 pub const AS_OF: &str = "$as_of";
 /// Ends the keys that the user wrote. The planner appends the columns that depend on them.
 pub const END_OF_KEYS: &str = "$end_of_keys";
+/// One column of an `UNNEST`. Its arguments are the collection, the index of the column, and whether the join is an outer one.
+pub const UNNEST: &str = "$unnest";
 pub const ROW_NUMBER: &str = "row_number";
 
 pub fn register(functions: &mut Functions) {
@@ -17,4 +20,21 @@ pub fn register(functions: &mut Functions) {
         .add(&format!("{}(any..)", WINDOW_BOUNDS.join("|")), |_| Ok(Typed::column(0, TIMESTAMP)));
     functions
         .add(&format!("{AS_OF}|{END_OF_KEYS}(any?)"), |_| Ok(Typed::column(0, DataType::Boolean)));
+    functions.add(&format!("{UNNEST}(any, integer, condition)"), |arguments| {
+        let index = super::constant(&arguments[1], "the index")?.int() as usize;
+        Ok(Typed::column(0, unnested_columns(&arguments[0].data_type)?[index].data_type().clone()))
+    });
+}
+
+/// Returns the columns of an element of a collection, and then that of its number.
+pub fn unnested_columns(collection: &DataType) -> PlanResult<Vec<FieldRef>> {
+    if !matches!(collection, DataType::List(_)) {
+        refuse!(near: "UNNEST", "UNNEST takes an ARRAY or a MAP, not {}; make one with SPLIT or JSON_QUERY", types::name(collection));
+    }
+    let mut columns = match types::element_of(collection) {
+        DataType::Struct(fields) => fields.to_vec(),
+        other => vec![types::column(types::ITEM, other.clone()).into()],
+    };
+    columns.push(types::column("ORDINALITY", DataType::Int32).into());
+    Ok(columns)
 }

@@ -4,7 +4,7 @@ use super::operators::unify;
 use super::typed::Typed;
 use super::{Functions, constant};
 use crate::problem::{PlanResult, Problem, refuse};
-use crate::row::{Value, types};
+use crate::row::{Value, maps, types};
 use arrow::datatypes::DataType;
 
 pub fn register(functions: &mut Functions) {
@@ -23,11 +23,10 @@ pub fn register(functions: &mut Functions) {
     });
 
     functions.add("field(value, text)", field);
-    functions.add("item(array, integer)", item);
-    functions.add_strict("cardinality(array)", DataType::Int32, |values| {
+    functions.add("item(collection, value)", item);
+    functions.add_strict("cardinality(collection)", DataType::Int32, |values| {
         Ok(Value::Int(values[0].items().len() as i64))
     });
-    functions.add("array_contains(array, value)", contains);
 }
 
 fn field(arguments: Vec<Typed>) -> PlanResult<Typed> {
@@ -44,29 +43,21 @@ fn field(arguments: Vec<Typed>) -> PlanResult<Typed> {
     Typed::strict(arguments, result, move |values| Ok(values[0].items()[index].clone()))
 }
 
-fn item_type(array: &Typed) -> DataType {
-    match &array.data_type {
-        DataType::List(item) => item.data_type().clone(),
-        _ => DataType::Null,
-    }
-}
-
 fn item(arguments: Vec<Typed>) -> PlanResult<Typed> {
-    let result = item_type(&arguments[0]);
+    let [collection, index] = [0, 1].map(|place| arguments[place].clone());
+    if maps::is_map(&collection.data_type) {
+        return super::maps::value_at(collection, index);
+    }
+    if !index.data_type.is_integer() && !index.data_type.is_null() {
+        refuse!(
+            "the index of an ARRAY is an integer, not {}; convert it with CAST",
+            types::name(&index.data_type)
+        );
+    }
+
+    let result = types::element_of(&collection.data_type).clone();
     Typed::strict(arguments, result, |values| {
         let index = usize::try_from(values[1].int().saturating_sub(1)).ok();
         Ok(index.and_then(|index| values[0].items().get(index)).cloned().into())
-    })
-}
-
-fn contains(arguments: Vec<Typed>) -> PlanResult<Typed> {
-    let wanted =
-        unify(vec![arguments[1].clone(), Typed::column(0, item_type(&arguments[0]))])?.remove(0);
-    let array = arguments[0].clone().cast(&types::array_of(wanted.data_type.clone()))?;
-
-    Typed::by_row(vec![array, wanted], DataType::Boolean, |values| {
-        Ok((!values[0].is_null())
-            .then(|| Value::from(values[0].items().contains(&values[1])))
-            .into())
     })
 }

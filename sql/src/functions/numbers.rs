@@ -31,6 +31,7 @@ pub fn register(functions: &mut Functions) {
     functions.add("ceil|ceiling(value, text?)", |values| round_either(values, Rounding::Up));
 
     functions.add("pi()", |_| Ok(Typed::literal(&std::f64::consts::PI.into())));
+    functions.add("e()", |_| Ok(Typed::literal(&std::f64::consts::E.into())));
     functions.add_strict("power(double, double)", Float64, |values| {
         Ok(values[0].float().powf(values[1].float()).into())
     });
@@ -47,6 +48,10 @@ pub fn register(functions: &mut Functions) {
     functions.add_library("sin(double)", Float64, math::sin);
     functions.add_library("cos(double)", Float64, math::cos);
     functions.add_library("tan(double)", Float64, math::tan);
+    functions.add_library("cot(double)", Float64, math::cot);
+    functions.add_library("sinh(double)", Float64, math::sinh);
+    functions.add_library("cosh(double)", Float64, math::cosh);
+    functions.add_library("tanh(double)", Float64, math::tanh);
     functions.add_library("asin(double)", Float64, math::asin);
     functions.add_library("acos(double)", Float64, math::acos);
     functions.add_library("atan(double)", Float64, math::atan);

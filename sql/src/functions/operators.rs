@@ -3,7 +3,7 @@
 use super::typed::Typed;
 use crate::problem::{PlanResult, Problem, refuse};
 use crate::row::decimal::{self, Digits, MIN_SCALE};
-use crate::row::{Float, Value, ValueResult, time, types};
+use crate::row::{Float, Value, ValueResult, time, types, zones};
 use arrow::datatypes::{DataType, Schema, i256};
 use datafusion_common::ScalarValue;
 use datafusion_expr::Operator::{self, *};
@@ -14,6 +14,9 @@ pub fn binary(left: Typed, operator: Operator, right: Typed) -> PlanResult<Typed
     match operator {
         And | Or => native(&[condition(left)?, condition(right)?], operator, DataType::Boolean),
         Plus | Minus | Multiply | Divide | Modulo => arithmetic(left, operator, right),
+        Lt | LtEq | Gt | GtEq => {
+            compare(unify(text_as_number(with_numbers(vec![left, right])?)?)?, operator)
+        }
         _ => compare(unify(with_numbers(vec![left, right])?)?, operator),
     }
 }
@@ -49,6 +52,22 @@ fn with_numbers(values: Vec<Typed>) -> PlanResult<Vec<Typed>> {
         _ => Ok(value),
     };
     values.into_iter().map(convert).collect()
+}
+
+/// Gives a text the type of the number with which it is compared. Flink refuses that for `=`.
+fn text_as_number(values: Vec<Typed>) -> PlanResult<Vec<Typed>> {
+    let Some(number) =
+        values.iter().map(|value| value.data_type.clone()).find(DataType::is_numeric)
+    else {
+        return Ok(values);
+    };
+    let number = if number.is_integer() { DataType::Int64 } else { DataType::Float64 };
+    values
+        .into_iter()
+        .map(
+            |value| if value.data_type == DataType::Utf8 { value.cast(&number) } else { Ok(value) },
+        )
+        .collect()
 }
 
 fn native(operands: &[Typed], operator: Operator, result: DataType) -> PlanResult<Typed> {
@@ -125,8 +144,11 @@ fn arithmetic(left: Typed, operator: Operator, right: Typed) -> PlanResult<Typed
             return arithmetic(right, Plus, left);
         }
         (DataType::Timestamp(..) | DataType::Date32, Plus | Minus, DataType::Interval(_)) => {
-            let result = type_after(&left.data_type, &right);
-            return native(&[left.cast(&result)?, right], operator, result);
+            // As in Flink, a day that is added to an instant always has 24 hours.
+            let zone = zones::of(&left.data_type);
+            let time = left.relabelled(None)?;
+            let result = type_after(&time.data_type, &right);
+            return native(&[time.cast(&result)?, right], operator, result)?.relabelled(zone);
         }
         (one, _, other)
             if [one, other].iter().all(|operand| operand.is_numeric() || operand.is_null()) => {}

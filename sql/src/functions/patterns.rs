@@ -4,8 +4,8 @@ use super::text::check_length;
 use super::typed::Typed;
 use super::{Functions, constant};
 use crate::problem::{PlanResult, Problem};
-use crate::row::{Value, ValueResult};
-use arrow::datatypes::DataType::{self, Boolean, Utf8};
+use crate::row::{Value, ValueResult, types};
+use arrow::datatypes::DataType::{self, Boolean, Int32, Utf8};
 use datafusion_physical_expr::expressions::LikeExpr;
 use regex::Regex;
 use std::sync::Arc;
@@ -22,6 +22,26 @@ pub fn register(functions: &mut Functions) {
     });
     functions
         .add("regexp_replace(text, text, text)", |arguments| with_regex(arguments, Utf8, replace));
+    functions.add("regexp_substr(text, text)", |arguments| with_regex(arguments, Utf8, extract));
+    functions.add("regexp_extract_all(text, text, integer?)", |arguments| {
+        with_regex(arguments, types::array_of(Utf8), extract_all)
+    });
+    functions.add("regexp_count(text, text)", |arguments| {
+        with_regex(arguments, Int32, |regex, values| {
+            Ok(Value::Int(regex.find_iter(values[0].text()).count() as i64))
+        })
+    });
+    functions.add("regexp_instr(text, text)", |arguments| {
+        with_regex(arguments, Int32, |regex, values| {
+            let text = values[0].text();
+            Ok(Value::Int(
+                regex
+                    .find(text)
+                    .map_or(0, |found| text[..found.start()].chars().count() as i64 + 1),
+            ))
+        })
+    });
+    functions.add("$similar(text, text, text)", similar);
 }
 
 fn like(arguments: Vec<Typed>) -> PlanResult<Typed> {
@@ -53,18 +73,54 @@ fn with_regex(
     result: DataType,
     compute: fn(&Regex, &[Value]) -> ValueResult,
 ) -> PlanResult<Typed> {
-    let pattern = constant(&arguments[1], "a regular expression")?;
-    let regex = Regex::new(&from_java(pattern.text())).map_err(|error| {
+    let regex = regex_of(&arguments[1])?;
+    Typed::strict(arguments, result, move |values| compute(&regex, values))
+}
+
+pub fn regex_of(argument: &Typed) -> PlanResult<Regex> {
+    let pattern = constant(argument, "a regular expression")?;
+    Regex::new(&from_java(pattern.text())).map_err(|error| {
         let error = error.to_string();
         let reason = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
         Problem::new(format_args!("invalid regular expression '{:.80}': {reason}", pattern.text()))
             .near(pattern.text())
-    })?;
-    Typed::strict(arguments, result, move |values| compute(&regex, values))
+    })
+}
+
+/// Returns `text SIMILAR TO pattern`: a regular expression for the whole text, with the wildcards of `LIKE`.
+fn similar(mut arguments: Vec<Typed>) -> PlanResult<Typed> {
+    let written = constant(&arguments[1], "the pattern of SIMILAR TO")?;
+    let escape = constant(&arguments[2], "the escape")?.text().chars().next();
+    let classes =
+        ["ALPHA", "UPPER", "LOWER", "DIGIT", "SPACE", "ALNUM"].map(|name| format!("[:{name}:]"));
+    let written = classes
+        .iter()
+        .fold(written.text().replace("[:WHITESPACE:]", r"[:space:]"), |text, class| {
+            text.replace(class, &class.to_lowercase())
+        });
+
+    let mut pattern = String::new();
+    let mut characters = written.chars();
+    let mut open_brackets = 0;
+    while let Some(character) = characters.next() {
+        match character {
+            _ if Some(character) == escape => {
+                pattern += &regex::escape(&String::from_iter(characters.next()))
+            }
+            '%' if open_brackets == 0 => pattern += ".*",
+            '_' if open_brackets == 0 => pattern += ".",
+            '\\' | '$' => pattern.extend(['\\', character]),
+            _ => pattern.push(character),
+        }
+        open_brackets += i32::from(character == '[') - i32::from(character == ']');
+    }
+
+    arguments[1] = Typed::literal(&format!("(?s)^(?:{pattern})$").into());
+    with_regex(arguments, Boolean, |regex, values| Ok(regex.is_match(values[0].text()).into()))
 }
 
 /// Translates the escapes to which Java gives another meaning.
-fn from_java(pattern: &str) -> String {
+pub fn from_java(pattern: &str) -> String {
     let mut translated = String::new();
     let mut rest = pattern;
 
@@ -111,6 +167,14 @@ fn extract(regex: &Regex, values: &[Value]) -> ValueResult {
     let found =
         regex.captures(values[0].text()).and_then(|groups| groups.get(group.try_into().ok()?));
     Ok(found.map(|found| found.as_str()).into())
+}
+
+fn extract_all(regex: &Regex, values: &[Value]) -> ValueResult {
+    let group = usize::try_from(values.get(2).map_or(1, Value::int)).unwrap_or(usize::MAX);
+    let found = regex
+        .captures_iter(values[0].text())
+        .map(|groups| groups.get(group).map(|found| found.as_str()).into());
+    Ok((group < regex.captures_len()).then(|| Value::list(found)).into())
 }
 
 /// Replaces all matches. As in Flink, `$1` in the replacement is plain text.

@@ -2,9 +2,8 @@
 
 use super::Functions;
 use super::typed::Typed;
-use crate::row::{Value, ValueResult, text, types};
-use arrow::datatypes::DataType::{Binary, Boolean, Int32, Utf8};
-use base64::prelude::{BASE64_STANDARD, Engine};
+use crate::row::{Value, ValueResult, types};
+use arrow::datatypes::DataType::{Boolean, Int32, Utf8};
 use datafusion_functions::{string, unicode};
 
 const MAX_TEXT_BYTES: usize = 16_000_000;
@@ -43,10 +42,11 @@ pub fn register(functions: &mut Functions) {
         let text = values[0].text();
         Ok(split_at(text, length(text).saturating_sub(values[1].int())).1.into())
     });
-    functions.add_strict("position|locate(text, text)", Int32, |values| {
-        Ok(position(&values[1], &values[0]))
+    functions.add_strict("position|locate(text, text, integer?)", Int32, |values| {
+        Ok(position(&values[1], &values[0], values.get(2).map_or(1, Value::int)))
     });
-    functions.add_strict("instr(text, text)", Int32, |values| Ok(position(&values[0], &values[1])));
+    functions
+        .add_strict("instr(text, text)", Int32, |values| Ok(position(&values[0], &values[1], 1)));
     functions.add_strict("split_index(text, text, integer)", Utf8, split_index);
     functions.add_strict("split(text, text)", types::array_of(Utf8), |values| {
         let text = values[0].text();
@@ -56,19 +56,58 @@ pub fn register(functions: &mut Functions) {
         Ok(Value::list(parts.map(Value::from)))
     });
 
-    functions.add_strict("md5(text)", Utf8, |values| {
-        Ok(hex::encode(<md5::Md5 as md5::Digest>::digest(values[0].bytes())).into())
+    register_of_characters(functions);
+}
+
+fn register_of_characters(functions: &mut Functions) {
+    // As in Flink, this is the first byte, with its sign.
+    functions.add_strict("ascii(text)", Int32, |values| {
+        Ok(Value::Int(values[0].bytes().first().map_or(0, |byte| byte.cast_signed().into())))
     });
-    functions.add_strict("sha256(text)", Utf8, |values| {
-        Ok(hex::encode(<sha2::Sha256 as sha2::Digest>::digest(values[0].bytes())).into())
+    functions.add_strict("chr(integer)", Utf8, |values| {
+        let code = values[0].int();
+        Ok(String::from_iter((code >= 0).then_some(char::from(code as u8))).into())
     });
-    functions.add_strict("to_base64(text)", Utf8, |values| {
-        check_length(values[0].bytes().len() / 3 * 4)?;
-        Ok(BASE64_STANDARD.encode(values[0].bytes()).into())
+
+    functions.add_strict("initcap(text)", Utf8, |values| {
+        let words =
+            values[0].text().split_inclusive(|character: char| !character.is_ascii_alphanumeric());
+        let words = words.map(|word| split_at(word, 1));
+        Ok(words
+            .map(|(first, rest)| first.to_ascii_uppercase() + &rest.to_ascii_lowercase())
+            .collect::<String>()
+            .into())
     });
-    functions.add_strict("from_base64(text)", Utf8, |values| {
-        Ok(String::from_utf8_lossy(text::parse(values[0].text(), &Binary)?.bytes()).as_ref().into())
+    functions.add("translate|translate3(text, text, text)", |arguments| {
+        Typed::by_row(arguments, Utf8, translate)
     });
+    functions.add_strict("$overlay(text, text, integer, integer?)", Utf8, overlay);
+}
+
+/// Replaces each character of the second text with that of the third, or removes it if the third is shorter.
+fn translate(values: &[Value]) -> ValueResult {
+    let mut replacements = rustc_hash::FxHashMap::default();
+    let mut new = values[2].text().chars();
+    values[1].text().chars().for_each(|old| _ = replacements.entry(old).or_insert(new.next()));
+
+    let characters = values[0]
+        .text()
+        .chars()
+        .filter_map(|old| replacements.get(&old).copied().unwrap_or(Some(old)));
+    Ok((!values[0].is_null()).then(|| String::from_iter(characters)).into())
+}
+
+/// As in Flink, a start outside of the text changes nothing, and a length of 0 replaces all the rest.
+fn overlay(values: &[Value]) -> ValueResult {
+    let start = values[2].int();
+    if !(1..=length(values[0].text())).contains(&start) {
+        return Ok(values[0].clone());
+    }
+
+    let replaced = values.get(3).map_or(length(values[1].text()), Value::int);
+    let (before, rest) = split_at(values[0].text(), start - 1);
+    let after = if replaced > 0 { split_at(rest, replaced).1 } else { "" };
+    join("", &[before.into(), values[1].clone(), after.into()])
 }
 
 /// Refuses a result before its memory is taken.
@@ -89,7 +128,7 @@ fn split_at(text: &str, characters: i64) -> (&str, &str) {
     text.split_at(found.map_or(text.len(), |(offset, _)| offset))
 }
 
-fn join(separator: &str, values: &[Value]) -> ValueResult {
+pub fn join(separator: &str, values: &[Value]) -> ValueResult {
     let parts: Vec<_> = values.iter().filter(|value| !value.is_null()).map(Value::text).collect();
     check_length(parts.iter().map(|part| part.len() + separator.len()).sum())?;
     Ok(parts.join(separator).into())
@@ -141,9 +180,11 @@ fn substring(values: &[Value]) -> ValueResult {
     })
 }
 
-fn position(text: &Value, wanted: &Value) -> Value {
-    let text = text.text();
-    Value::Int(text.find(wanted.text()).map_or(0, |offset| length(&text[..offset]) + 1))
+fn position(text: &Value, wanted: &Value, start: i64) -> Value {
+    let (skipped, text) = split_at(text.text(), start.saturating_sub(1));
+    Value::Int(
+        text.find(wanted.text()).map_or(0, |offset| length(skipped) + length(&text[..offset]) + 1),
+    )
 }
 
 fn split_index(values: &[Value]) -> ValueResult {

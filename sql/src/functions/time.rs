@@ -1,24 +1,22 @@
-//! Functions of the calendar and the clock.
+//! Functions of the calendar.
 
+use super::operators::{binary, unify};
 use super::typed::Typed;
 use super::{Functions, constant};
 use crate::problem::{PlanResult, Problem, refuse};
 use crate::row::time::{DAY_MICROS, SECOND_MICROS, checked, floor, to_civil, to_micros};
 use crate::row::types::TIMESTAMP;
+use crate::row::zones::{self, LocalZone};
 use crate::row::{Value, ValueResult};
 use arrow::datatypes::DataType;
+use datafusion_expr::Operator;
 use jiff::Span;
 use jiff::civil::DateTime;
-use tidegate::operator::Clock;
-
-/// The functions whose result is another one each time.
-pub const CLOCKS: [&str; 5] =
-    ["proctime", "now", "current_timestamp", "localtimestamp", "current_date"];
 
 /// A name for `EXTRACT`, the function that is short for it, and its value.
 type Part = (&'static str, &'static str, fn(DateTime) -> i64);
 
-const PARTS: [Part; 12] = [
+const PARTS: [Part; 15] = [
     ("YEAR", "year", |time| time.year().into()),
     ("QUARTER", "quarter", |time| (i64::from(time.month()) + 2) / 3),
     ("MONTH", "month", |time| time.month().into()),
@@ -30,6 +28,9 @@ const PARTS: [Part; 12] = [
     ("MINUTE", "minute", |time| time.minute().into()),
     ("SECOND", "second", |time| time.second().into()),
     ("ISODOW", "", |time| time.weekday().to_monday_one_offset().into()),
+    ("ISOYEAR", "", |time| time.date().iso_week_date().year().into()),
+    ("MILLISECOND", "", |time| time.millisecond().into()),
+    ("MICROSECOND", "", |time| i64::from(time.subsec_nanosecond()) / 1000),
     ("EPOCH", "", |time| to_micros(time) / SECOND_MICROS),
 ];
 
@@ -52,12 +53,6 @@ const UNITS: [(&str, Unit); 8] = [
 ];
 
 pub fn register(functions: &mut Functions) {
-    for clock in CLOCKS {
-        let result = if clock == "current_date" { DataType::Date32 } else { TIMESTAMP };
-        functions
-            .add_strict(&format!("{clock}()"), result, |_| Ok(Value::Time(Clock::System.now().0)));
-    }
-
     functions.add("extract(text, time)", |arguments| {
         extract(constant(&arguments[0], "the unit")?.text(), &arguments[1])
     });
@@ -68,11 +63,26 @@ pub fn register(functions: &mut Functions) {
     functions.add("timestampadd(text, integer, time)", add);
     functions.add("timestampdiff(text, timestamp, timestamp)", |arguments| {
         let unit = Unit::of(&arguments[0])?;
-        Typed::strict(arguments, DataType::Int64, move |values| {
-            unit.between(values[1].micros(), values[2].micros()).map(Value::Int)
+        Typed::strict(unify(arguments[1..].to_vec())?, DataType::Int64, move |values| {
+            unit.between(values[0].micros(), values[1].micros()).map(Value::Int)
         })
     });
-    functions.add("to_timestamp_ltz(double, integer?)", from_number);
+    functions.add("$overlaps(time, any, time, any)", overlaps);
+}
+
+/// Each period has a start, and an end or a length. Both of its ends belong to it.
+fn overlaps(mut arguments: Vec<Typed>) -> PlanResult<Typed> {
+    for period in arguments
+        .chunks_mut(2)
+        .filter(|period| matches!(period[1].data_type, DataType::Interval(_)))
+    {
+        period[1] = binary(period[0].clone(), Operator::Plus, period[1].clone())?;
+    }
+    Typed::strict(unify(arguments)?, DataType::Boolean, |values| {
+        let (one, other) = values.split_at(2);
+        Ok((one.iter().min() <= other.iter().max() && other.iter().min() <= one.iter().max())
+            .into())
+    })
 }
 
 fn extract(name: &str, time: &Typed) -> PlanResult<Typed> {
@@ -80,7 +90,9 @@ fn extract(name: &str, time: &Typed) -> PlanResult<Typed> {
     else {
         return Err(Problem::unknown("unit", name, PARTS.map(|(name, ..)| name)));
     };
-    Typed::strict(vec![time.clone()], DataType::Int64, move |values| {
+    let time =
+        if name.eq_ignore_ascii_case("EPOCH") { time.clone() } else { time.clone().local()? };
+    Typed::strict(vec![time], DataType::Int64, move |values| {
         Ok(Value::Int(part(to_civil(values[0].micros())?)))
     })
 }
@@ -106,21 +118,26 @@ pub fn round(arguments: Vec<Typed>, is_upward: bool) -> PlanResult<Typed> {
         refuse!("CEIL takes units up to DAY; use FLOOR, and add an INTERVAL");
     }
 
+    let zone = zones::of(&result);
     Typed::strict(arguments, result, move |values| {
-        let time = values[0].micros();
+        let time = zones::to_local(&values[0], zone).micros();
         let start = unit.floor(time)?;
         let rounded = if is_upward && start < time { unit.add(start, 1)? } else { checked(start)? };
-        Ok(Value::time(rounded))
+        Ok(match unit {
+            // Within an hour that the clocks repeat, it stays on its side of the change.
+            Unit::Micros(..DAY_MICROS) => Value::time(rounded - time + values[0].micros()),
+            _ => zones::to_instant(&Value::time(rounded), zone),
+        })
     })
 }
 
-fn from_number(arguments: Vec<Typed>) -> PlanResult<Typed> {
+pub fn from_number(arguments: Vec<Typed>, zone: LocalZone) -> PlanResult<Typed> {
     let factor = match arguments.get(1).map(Typed::value) {
         None | Some(Some(Value::Int(3))) => 1.0,
         Some(Some(Value::Int(0))) => 1000.0,
         _ => refuse!("the precision of TO_TIMESTAMP_LTZ is 0 for seconds, or 3 for milliseconds"),
     };
-    Typed::strict(arguments, TIMESTAMP, move |values| {
+    Typed::strict(arguments, zones::with(&TIMESTAMP, zone), move |values| {
         let millis = (values[0].float() * factor) as i64;
         Ok(checked(millis.saturating_mul(1000)).ok().map(Value::time).into())
     })

@@ -2,7 +2,7 @@
 
 use crate::problem::{PlanResult, refuse};
 use crate::row::arrays::{from_array, to_array};
-use crate::row::{Value, ValueResult, cast, types};
+use crate::row::{Value, ValueResult, cast, types, zones};
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{DataType, Schema};
 use datafusion_common::config::ConfigOptions;
@@ -136,6 +136,21 @@ impl Typed {
             .as_ref()
             .filter(|_| types::nearest(&self.data_type).as_ref() == Some(&self.data_type))?;
         from_array(&constant.to_array().ok()?).pop()
+    }
+
+    /// Returns the local time of an instant. Other values stay as they are.
+    pub fn local(self) -> PlanResult<Self> {
+        let plain = zones::strip(&self.data_type);
+        self.cast(&plain)
+    }
+
+    /// Gives a timestamp's type another zone, and keeps its value.
+    pub fn relabelled(self, zone: zones::LocalZone) -> PlanResult<Self> {
+        let data_type = zones::with(&self.data_type, zone);
+        if data_type == self.data_type {
+            return Ok(self);
+        }
+        Typed::strict(vec![self], data_type, |values| Ok(values[0].clone()))
     }
 
     pub fn cast(self, to: &DataType) -> PlanResult<Self> {

@@ -1,9 +1,10 @@
 //! Computes one aggregate. Checkpoints contain its accumulator: add variants only at the end.
 
+use super::arrivals::{self, Arrivals};
 use super::exact_floats::ExactFloats;
 use crate::functions::aggregates::Aggregate;
 use crate::row::decimal::{self, Digits};
-use crate::row::{Value, cast};
+use crate::row::{Value, cast, maps};
 use arrow::datatypes::{DataType, i256};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -31,8 +32,10 @@ pub enum Accumulator {
         squares: f64,
     },
     Single(Value),
+    /// Values in the order of their rows. For `COLLECT`, the pairs of a multiset.
     Texts(Vec<Value>),
     /// Each value with the number of its rows, so that the next one is known when the least or greatest leaves.
+    /// For the first or last value, its [arrivals].
     Sorted(BTreeMap<Value, i64>),
     /// Such counts, and the aggregate of the values.
     Distinct(Box<(BTreeMap<Value, i64>, Accumulator)>),
@@ -78,20 +81,15 @@ impl Call {
 
     /// Returns `true` if its accumulator has [counts](Accumulator::counts).
     pub fn keeps_counts(&self) -> bool {
-        self.is_distinct
-            || self.retracts && matches!(self.function, Aggregate::Min | Aggregate::Max)
+        self.is_distinct || self.retracts && self.function.chooses()
     }
 
     pub fn create(&self) -> Accumulator {
         let plain = match self.function {
             Aggregate::Count => Accumulator::Count(0),
-            Aggregate::Min | Aggregate::Max if self.retracts => {
-                Accumulator::Sorted(BTreeMap::new())
-            }
-            Aggregate::Min | Aggregate::Max | Aggregate::First | Aggregate::Last => {
-                Accumulator::Single(Value::Null)
-            }
-            Aggregate::List => Accumulator::Texts(Vec::new()),
+            function if function.chooses() && self.retracts => Accumulator::Sorted(BTreeMap::new()),
+            function if function.chooses() => Accumulator::Single(Value::Null),
+            function if function.gathers() => Accumulator::Texts(Vec::new()),
             _ if self.argument_type.is_floating() && self.retracts => {
                 Accumulator::ExactFloats(Box::default())
             }
@@ -135,7 +133,7 @@ impl Call {
                     *known = value.clone();
                 }
             }
-            Accumulator::Texts(texts) => texts.push(value.clone()),
+            Accumulator::Texts(texts) => self.gather(texts, value, weight),
             Accumulator::Sorted(counts) => _ = tally(counts, value, weight),
             Accumulator::Distinct(distinct) => {
                 let (counts, inner) = &mut **distinct;
@@ -146,7 +144,25 @@ impl Call {
         }
     }
 
-    /// Does the same for an accumulator whose counts may continue in `tail`.
+    /// The result has all these values, so pages would save nothing.
+    fn gather(&self, values: &mut Vec<Value>, value: &Value, weight: i64) {
+        if self.function == Aggregate::Collect {
+            let found = maps::search(values, value);
+            let count = weight + found.map_or(0, |index| values[index].items()[1].int());
+            let pair = (count > 0).then(|| Value::list([value.clone(), Value::Int(count)]));
+            values.splice(found.map_or_else(|index| index..index, |index| index..index + 1), pair);
+        } else if weight > 0 {
+            values.push(value.clone());
+        } else if let Some(index) = values.iter().position(|known| known == value) {
+            values.remove(index);
+        }
+    }
+
+    fn follows_arrivals(&self) -> bool {
+        self.retracts && matches!(self.function, Aggregate::First | Aggregate::Last)
+    }
+
+    /// Adds a value to an accumulator whose counts may continue in `tail`.
     #[inline]
     pub fn add_paged(
         &self,
@@ -156,11 +172,19 @@ impl Call {
         weight: i64,
     ) -> Result {
         let counts = accumulator.counts().map(|head| PagedMap::new(head, tail));
-        let Some(mut counts) = counts.filter(|counts| !counts.fits_head() && !value.is_missing())
+        let counts = counts.filter(|_| !value.is_missing());
+        let Some(mut counts) =
+            counts.filter(|counts| !counts.fits_head() || self.follows_arrivals())
         else {
             self.add(accumulator, value, weight);
             return Ok(());
         };
+
+        if self.follows_arrivals() {
+            let mut arrivals =
+                Arrivals { map: counts, prefers_newer: self.function == Aggregate::Last };
+            return if weight > 0 { arrivals.add(value) } else { arrivals.take_back(value) };
+        }
 
         let has_come_or_gone = counts.edit(value.clone(), |found| match found {
             None if weight < 0 => (Edit::Keep, false),
@@ -196,6 +220,10 @@ impl Call {
                 }
             }
             (_, Accumulator::Single(value)) => self.add(into, value, 1),
+            (_, Accumulator::Texts(pairs)) if self.function == Aggregate::Collect => pairs
+                .iter()
+                .map(Value::items)
+                .for_each(|pair| self.add(into, &pair[0], pair[1].int())),
             (_, Accumulator::Texts(texts)) => texts.iter().for_each(|text| self.add(into, text, 1)),
             (_, Accumulator::Sorted(counts)) => {
                 counts.iter().for_each(|(value, count)| self.add(into, value, *count))
@@ -226,16 +254,28 @@ impl Call {
                 self.float_result(*count as f64, *sum, *squares)
             }
             Accumulator::Single(value) => value.clone(),
-            Accumulator::Texts(texts) => (!texts.is_empty())
-                .then(|| {
-                    texts.iter().map(Value::text).collect::<Vec<_>>().join(self.separator.text())
-                })
-                .into(),
+            Accumulator::Texts(values) => self.gathered_result(values),
+            Accumulator::Sorted(head) if self.follows_arrivals() => arrivals::result(head),
             Accumulator::Sorted(counts) if self.function == Aggregate::Min => {
                 counts.keys().next().cloned().into()
             }
             Accumulator::Sorted(counts) => counts.keys().next_back().cloned().into(),
             Accumulator::Distinct(distinct) => self.result(&distinct.1),
+        }
+    }
+
+    fn gathered_result(&self, values: &[Value]) -> Value {
+        match self.function {
+            Aggregate::Collect => Value::list(values.iter().cloned()),
+            _ if values.is_empty() => Value::Null,
+            // Each is in a row of its own, so that a `NULL` counts.
+            Aggregate::Array => Value::list(values.iter().map(|row| row.items()[0].clone())),
+            _ => values
+                .iter()
+                .map(Value::text)
+                .collect::<Vec<_>>()
+                .join(self.separator.text())
+                .into(),
         }
     }
 

@@ -88,11 +88,8 @@ impl Aggregator<RowChange> for Aggregates {
 
     fn value_sets(&self) -> Option<&dyn ValueSets<Self::Acc>> {
         // Other collections would be copied for each slice, beside the memory limit.
-        let collections = self
-            .calls
-            .iter()
-            .filter(|call| call.is_distinct || call.function == Aggregate::List)
-            .count();
+        let collections =
+            self.calls.iter().filter(|call| call.is_distinct || call.function.gathers()).count();
         (collections > 0 && collections == self.each_set().count()).then_some(self)
     }
 }

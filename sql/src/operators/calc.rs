@@ -5,6 +5,7 @@ use super::initial_content::BEGUN;
 use super::rejects::Rejects;
 use crate::calc::{BATCH_ROWS, Failure, Numbered, Program};
 use crate::row::view::RowView;
+use crate::row::zones::LocalZone;
 use crate::row::{RowChange, Value};
 use arrow::datatypes::Fields;
 use std::sync::Arc;
@@ -27,6 +28,8 @@ const PATIENCE_WITH_FAILURES: Patience = Patience { when_quiet: 12, at_most: 120
 pub struct EventTime {
     pub column: usize,
     pub offset: i64,
+    /// The zone of a column that is the local end of a window.
+    pub zone: LocalZone,
     /// Milliseconds by which watermarks are held back.
     pub lag: i64,
     pub name: String,
@@ -74,6 +77,8 @@ pub struct Calc {
     time: Option<EventTime>,
     /// Columns that must not be `NULL`, with their names.
     pub required: Vec<(usize, String)>,
+    /// A row that lacks one of them is no error.
+    pub drops_incomplete_rows: bool,
     pub repeats: Repeats,
     pub fine_times: Option<FineTimes>,
     /// Its rows leave the query, so unknown values become `NULL`.
@@ -85,6 +90,7 @@ pub struct Calc {
     /// It feeds the left side of a join that [awaits its table](super::initial_content).
     pub begins_at_once: bool,
     has_watermark: bool,
+    watermark: Timestamp,
     pub rejects: Rejects,
     /// The latest failure was that of a filter.
     fails_in_filter: bool,
@@ -115,6 +121,7 @@ impl Calc {
             keys,
             time,
             required: Vec::new(),
+            drops_incomplete_rows: false,
             repeats: Repeats::default(),
             fine_times: None,
             is_last: false,
@@ -122,6 +129,7 @@ impl Calc {
             keeps_origins: false,
             begins_at_once: false,
             has_watermark: false,
+            watermark: Timestamp::MIN,
             rejects: Rejects::default(),
             fails_in_filter: false,
             doubtful: None,
@@ -147,7 +155,7 @@ impl Calc {
         // A target may have an old version of which nobody knows whether it has passed the filters.
         let keeps: fn(usize) -> bool = if self.is_last { is_old_version } else { |_| false };
         let gathered = self.rows.len();
-        let failures = self.program.run_keeping(&mut self.rows, keeps);
+        let failures = self.program.run_keeping(&mut self.rows, keeps, self.watermark);
         if let Some(latest) = failures.last() {
             self.fails_in_filter = !latest.is_past_filters;
             self.rejects.log.accept(0);
@@ -220,6 +228,7 @@ impl Calc {
                 return self.reject(&mut change, format!("the event time {} is NULL", time.name));
             }
             at = Timestamp(row[time.column].int() + time.offset);
+            at = time.zone.map_or(at, |zone| zone.last_instant(at.0));
         }
         if let Some(FineTimes { columns, .. }) = &self.fine_times {
             for row in change.rows_mut() {
@@ -261,6 +270,10 @@ impl Calc {
 
         let Some(row) = &change.after else { return Ok(()) };
         match self.required.iter().find(|(column, _)| row[*column].is_missing()) {
+            Some(_) if self.drops_incomplete_rows => {
+                change.after = None;
+                Ok(())
+            }
             Some((_, name)) => self.reject(change, format!("the column '{name}' can't be NULL")),
             None => Ok(()),
         }
@@ -350,6 +363,7 @@ impl Operator<RowChange> for Calc {
         out: &mut C,
     ) -> Result<Progress> {
         self.has_watermark = true;
+        self.watermark = at;
         let lag = self.time.as_ref().map_or(0, |time| time.lag);
         if lag == 0 || at == Timestamp::MAX {
             return Ok(Progress::Forward);

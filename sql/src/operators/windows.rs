@@ -1,6 +1,7 @@
 //! The windows of a query, and those that a row is in.
 
 use crate::row::time::floor;
+use crate::row::zones::{self, LocalZone};
 use crate::row::{RowChange, Value};
 use std::fmt;
 use tidegate::operator::{Operator, StateVisitor};
@@ -11,6 +12,8 @@ use tidegate::prelude::*;
 pub struct Window {
     pub shape: Shape,
     pub is_by_clock: bool,
+    /// The zone whose clocks the windows follow.
+    pub zone: LocalZone,
 }
 
 /// All in milliseconds. A tumbling window hops by its size.
@@ -21,9 +24,17 @@ pub enum Shape {
     Session { gap: i64 },
 }
 
-/// Returns `window_start`, `window_end` and `window_time`.
-pub fn bounds(start: i64, end: i64) -> [Value; 3] {
-    [start, end, end - 1].map(Value::Time)
+impl Window {
+    /// Returns `window_start` and `window_end`, which are local times, and `window_time`, which is an instant. The engine tells
+    /// the bounds of a session as instants, and those of other windows as local times.
+    pub fn bounds(self, start: i64, end: i64) -> [Value; 3] {
+        if let Shape::Session { .. } = self.shape {
+            let local = |instant| zones::to_local(&Value::Time(instant), self.zone);
+            return [local(start), local(end), Value::Time(end - 1)];
+        }
+        let last = self.zone.map_or(end - 1, |zone| zone.last_instant(end - 1).0);
+        [start, end, last].map(Value::Time)
+    }
 }
 
 /// Checkpoints contain this text, in the names of the bounds.
@@ -38,7 +49,8 @@ impl fmt::Display for Window {
                 write!(f, "CUMULATE({step} ms, {size} ms, {offset} ms)")
             }
             Shape::Session { gap } => write!(f, "SESSION({gap} ms)"),
-        }
+        }?;
+        self.zone.map_or(Ok(()), |zone| write!(f, " in {}", zone.name()))
     }
 }
 
@@ -53,23 +65,23 @@ impl Operator<RowChange> for Window {
         out: &mut C,
     ) -> Result {
         let mut emit = |start: i64, end: i64| {
-            let row = bounds(start, end).into_iter().chain(change.row().iter().cloned()).collect();
-            out.collect(
-                Timestamp(end - 1),
-                RowChange { origin: change.origin.clone(), ..RowChange::insert(row) },
-            )
+            let bounds = self.bounds(start, end);
+            let last = Timestamp(bounds[2].int());
+            let row = bounds.into_iter().chain(change.row().iter().cloned()).collect();
+            out.collect(last, RowChange { origin: change.origin.clone(), ..RowChange::insert(row) })
         };
 
+        let local = self.zone.map_or(at.0, |zone| zone.local_time(at));
         match self.shape {
             Shape::Hop { step, size, offset } => {
-                let first = floor(at.0 - size - offset, step) + offset + step;
-                (first..=at.0)
+                let first = floor(local - size - offset, step) + offset + step;
+                (first..=local)
                     .step_by(step as usize)
                     .try_for_each(|start| emit(start, start + size))
             }
             Shape::Cumulate { step, size, offset } => {
-                let start = floor(at.0 - offset, size) + offset;
-                let first_end = floor(at.0 - offset, step) + offset + step;
+                let start = floor(local - offset, size) + offset;
+                let first_end = floor(local - offset, step) + offset + step;
                 (first_end..=start + size)
                     .step_by(step as usize)
                     .try_for_each(|end| emit(start, end))

@@ -1,9 +1,10 @@
 //! Flink's tokens, its forms that `sqlparser` lacks, and the limits that keep parsing short.
 
-use super::nodes::{call, number, text};
-use super::{MAX_PARTS, expect, is_word, position, take, too_deep, types};
+use super::nodes::{call, not_if, number, text};
+use super::{MAX_PARTS, expect, is_word, json, position, take, too_deep, types};
 use crate::problem::{PlanResult, Problem};
 use crate::row::types::name;
+use crate::row::zones::LocalZone;
 use datafusion_sql::sqlparser::ast::{Expr, Value, visit_expressions};
 use datafusion_sql::sqlparser::dialect::Dialect;
 use datafusion_sql::sqlparser::parser::{IsOptional, Parser, ParserError};
@@ -19,11 +20,12 @@ pub struct Flink {
     /// The parser tries alternatives at each level, which can take exponential time.
     attempts_left: Cell<usize>,
     problem: OnceCell<Problem>,
+    zone: LocalZone,
 }
 
 impl Flink {
-    pub fn new(tokens: usize) -> Self {
-        Flink { attempts_left: Cell::new(10_000 + 4 * tokens), problem: OnceCell::new() }
+    pub fn new(tokens: usize, zone: LocalZone) -> Self {
+        Flink { attempts_left: Cell::new(10_000 + 4 * tokens), problem: OnceCell::new(), zone }
     }
 
     pub fn into_problem(self) -> Option<Problem> {
@@ -63,6 +65,10 @@ impl Dialect for Flink {
         true
     }
 
+    fn supports_window_function_null_treatment_arg(&self) -> bool {
+        true
+    }
+
     fn require_interval_qualifier(&self) -> bool {
         true
     }
@@ -77,10 +83,15 @@ impl Dialect for Flink {
         if second.token == Token::LParen
             && let Some(function) = ["cast", "try_cast"].into_iter().find(|word| take(parser, word))
         {
-            return Some(cast(parser, function).map_err(|problem| self.stop(problem)));
+            return Some(cast(parser, function, self.zone).map_err(|problem| self.stop(problem)));
         }
-        if is_word(&first.token, "MAP") && second.token == Token::LBracket {
-            return Some(Err(self.stop(types::no_maps().at(position(first.span)))));
+        if second.token == Token::LParen
+            && json::FUNCTIONS.iter().any(|name| is_word(&first.token, name))
+        {
+            return Some(json::parse(parser).map_err(|problem| self.stop(problem)));
+        }
+        if second.token == Token::LBracket && take(parser, "MAP") {
+            return Some(map(parser));
         }
         if is_word(&first.token, "FROM") {
             // The parser would take it for the name of a column.
@@ -114,6 +125,15 @@ impl Dialect for Flink {
             return Some(Err(self.stop(problem.at(position(parser.peek_token().span)))));
         }
 
+        if let Some(words) =
+            ["IS JSON", "IS NOT JSON"].into_iter().find(|words| take(parser, words))
+        {
+            let kind =
+                ["VALUE", "SCALAR", "ARRAY", "OBJECT"].into_iter().find(|word| take(parser, word));
+            let is_json = call("$is_json", vec![left.clone(), text(kind.unwrap_or("VALUE"))]);
+            return Some(Ok(not_if(words.contains("NOT"), is_json)));
+        }
+
         // The parser would take a following AND as a part of the right side.
         let compare = if take(parser, "IS DISTINCT FROM") {
             Expr::IsDistinctFrom
@@ -131,11 +151,11 @@ impl Dialect for Flink {
 }
 
 /// Reads `(value AS type)` as a call with the type's name and its length, so that types have one parser and one meaning.
-fn cast(parser: &mut Parser<'_>, function: &str) -> PlanResult<Expr> {
+fn cast(parser: &mut Parser<'_>, function: &str, zone: LocalZone) -> PlanResult<Expr> {
     parser.expect_token(&Token::LParen)?;
     let value = parser.parse_expr()?;
     expect(parser, "AS")?;
-    let declared = types::parse(parser)?;
+    let declared = types::parse(parser, zone)?;
     parser.expect_token(&Token::RParen)?;
 
     let mut arguments = vec![value, text(&name(&declared.data_type))];
@@ -144,9 +164,22 @@ fn cast(parser: &mut Parser<'_>, function: &str) -> PlanResult<Expr> {
     Ok(call(function, arguments))
 }
 
+/// Reads `[key, value, ..]`.
+fn map(parser: &mut Parser<'_>) -> Parsed {
+    parser.expect_token(&Token::LBracket)?;
+    let parts = parser.parse_comma_separated(Parser::parse_expr)?;
+    parser.expect_token(&Token::RBracket)?;
+    Ok(call("$map", parts))
+}
+
 /// Reads `bid PARTITION BY (a, b)`, the first argument of a window, as a tuple of all these names.
 fn table_argument(parser: &mut Parser<'_>) -> Parsed {
-    let mut names = vec![parser.parse_identifier()?];
+    let mut table = vec![parser.parse_identifier()?];
+    while parser.consume_token(&Token::Period) {
+        table.push(parser.parse_identifier()?);
+    }
+
+    let mut names = Vec::new();
     if take(parser, "PARTITION BY") {
         match parser.peek_token().token {
             Token::LParen => {
@@ -155,5 +188,6 @@ fn table_argument(parser: &mut Parser<'_>) -> Parsed {
             _ => names.push(parser.parse_identifier()?),
         }
     }
-    Ok(Expr::Tuple(names.into_iter().map(Expr::Identifier).collect()))
+    let partition = names.into_iter().map(Expr::Identifier);
+    Ok(Expr::Tuple([Expr::CompoundIdentifier(table)].into_iter().chain(partition).collect()))
 }

@@ -1,20 +1,32 @@
 //! Turns the special forms of expressions into plain calls, and refuses those that are not supported.
 
-use super::nodes::{argument, arguments_of, call, depth_of, name_of, number, text, values_of};
+use super::nodes::{
+    argument, arguments_of, call, depth_of, name_of, not_if, number, text, values_of,
+};
 use super::{MAX_DEPTH, MAX_PARTS, position, too_deep, type_named, windows};
 use crate::functions::aggregates::Aggregate;
+use crate::functions::ambient;
 use crate::functions::markers::ROW_NUMBER;
 use crate::problem::{PlanResult, Problem, refuse};
 use crate::row::types;
 use datafusion_sql::sqlparser::ast::{
     AccessExpr, BinaryOperator, CeilFloorKind, DateTimeField, Expr, Function, FunctionArg,
-    FunctionArgExpr, FunctionArguments, Ident, Spanned, Subscript, TrimWhereField, UnaryOperator,
-    Value,
+    FunctionArgExpr, FunctionArgumentClause, FunctionArguments, Ident, NullTreatment, Spanned,
+    Subscript, TrimWhereField, UnaryOperator, Value,
 };
 
-/// Rewrites a node whose parts have been rewritten. `functions` has the names that a user may call.
-pub fn rewrite(node: &mut Expr, functions: &[String]) -> PlanResult {
+/// Rewrites a node whose parts have been rewritten. `functions` has the names that a user may call, and `draws` counts the
+/// calls of random ones.
+pub fn rewrite(node: &mut Expr, functions: &[String], draws: &mut u64) -> PlanResult {
     let rewritten = match node {
+        Expr::Function(function)
+            if ambient::is_public(&name_of(function))
+                && !functions.contains(&name_of(function)) =>
+        {
+            *draws += 1;
+            let arguments = [vec![number(*draws)], values_of(arguments_of(function))].concat();
+            Ok(Some(call(&format!("${}", name_of(function)), arguments)))
+        }
         Expr::Function(function) => rewrite_call(function, functions),
         Expr::Interval(interval) => {
             interval.leading_precision = None;
@@ -46,11 +58,13 @@ fn check(node: &Expr) -> PlanResult {
                 "GROUPING SETS, CUBE and ROLLUP are not supported; write a GROUP BY for each set, with UNION ALL between them"
             )
         }
-        Expr::AtTimeZone { .. } => Err(no_zones()),
+        Expr::AtTimeZone { .. } => {
+            refuse!("AT TIME ZONE is not supported; use CONVERT_TZ, or SET 'table.local-time-zone'")
+        }
         Expr::Cast { .. } | Expr::Convert { .. } => {
             refuse!("this conversion is not supported; write CAST(value AS type)")
         }
-        Expr::ILike { .. } | Expr::SimilarTo { .. } | Expr::RLike { .. } => {
+        Expr::ILike { .. } | Expr::RLike { .. } => {
             refuse!(
                 "this kind of pattern is not supported; use LOWER(text) LIKE pattern, or REGEXP(text, pattern)"
             )
@@ -58,7 +72,7 @@ fn check(node: &Expr) -> PlanResult {
         Expr::BinaryOp {
             op:
                 Plus | Minus | Multiply | Divide | Modulo | StringConcat | Gt | Lt | GtEq | LtEq | Eq
-                | NotEq | And | Or,
+                | NotEq | And | Or | Overlaps,
             ..
         }
         | Expr::UnaryOp {
@@ -80,6 +94,11 @@ fn check(node: &Expr) -> PlanResult {
         | Expr::Between { .. }
         | Expr::Like { any: false, .. }
         | Expr::Extract { .. }
+        | Expr::SimilarTo { .. }
+        | Expr::Overlay { .. }
+        | Expr::IsUnknown(_)
+        | Expr::IsNotUnknown(_)
+        | Expr::Tuple(_)
         | Expr::Ceil { .. }
         | Expr::Floor { .. }
         | Expr::Position { .. }
@@ -97,55 +116,29 @@ fn check(node: &Expr) -> PlanResult {
     }
 }
 
-fn no_zones() -> Problem {
-    Problem::new("time zones other than UTC are not supported; add an INTERVAL for a fixed offset")
+fn of(name: &str, arguments: &[&Expr]) -> Expr {
+    call(name, arguments.iter().copied().cloned().collect())
 }
 
 fn as_call(node: &Expr) -> PlanResult<Option<Expr>> {
-    let of =
-        |name: &str, arguments: &[&Expr]| call(name, arguments.iter().copied().cloned().collect());
-    let not_if = |negated: bool, condition: Expr| {
-        if negated {
-            Expr::UnaryOp { op: UnaryOperator::Not, expr: condition.into() }
-        } else {
-            condition
-        }
-    };
-
     Ok(Some(match node {
         Expr::UnaryOp { op: UnaryOperator::Plus, expr } => (**expr).clone(),
-        Expr::BinaryOp { left, op: BinaryOperator::StringConcat, right } => {
-            of("concat", &[left, right])
-        }
-
-        Expr::Like { negated, expr, pattern, escape_char, .. } => not_if(
-            *negated,
-            of("like", &[expr, pattern, &escape_char.clone().map_or(text(""), Expr::Value)]),
-        ),
+        Expr::BinaryOp { left, op: BinaryOperator::Overlaps, right } => match [&**left, right] {
+            [Expr::Function(one), Expr::Function(other)]
+                if name_of(one) == "row" && name_of(other) == "row" =>
+            {
+                call("$overlaps", values_of(&[arguments_of(one), arguments_of(other)].concat()))
+            }
+            _ => refuse!("expected (start, end) OVERLAPS (start, end)"),
+        },
+        Expr::IsUnknown(condition) => Expr::IsNull(condition.clone()),
+        Expr::IsNotUnknown(condition) => Expr::IsNotNull(condition.clone()),
+        Expr::Tuple(values) => call("row", values.clone()),
         Expr::Extract { field, expr, .. } => of("extract", &[&text(&field.to_string()), expr]),
         Expr::Floor { expr, field } => rounding("floor", expr, field)?,
         Expr::Ceil { expr, field } => rounding("ceil", expr, field)?,
-        Expr::Position { expr, r#in } => of("position", &[expr, r#in]),
-        Expr::Substring { expr, substring_from, substring_for, .. } => {
-            let from = substring_from.as_deref().cloned().unwrap_or(number(1));
-            call(
-                "substring",
-                [(**expr).clone(), from]
-                    .into_iter()
-                    .chain(substring_for.as_deref().cloned())
-                    .collect(),
-            )
-        }
-        Expr::Trim { trim_where, trim_what, expr, .. } => {
-            let name = match trim_where {
-                Some(TrimWhereField::Leading) => "ltrim",
-                Some(TrimWhereField::Trailing) => "rtrim",
-                _ => "trim",
-            };
-            of(name, &[expr, trim_what.as_deref().unwrap_or(&text(" "))])
-        }
         Expr::TypedString(literal) => {
-            let data_type = type_named(&literal.data_type.to_string())
+            let data_type = type_named(&literal.data_type.to_string(), None)
                 .map_err(|_| Problem::new("expected DATE, TIME or TIMESTAMP before the text"))?;
             call("cast", vec![Expr::Value(literal.value.clone()), text(&types::name(&data_type))])
         }
@@ -170,8 +163,49 @@ fn as_call(node: &Expr) -> PlanResult<Option<Expr>> {
             }
             access_chain.iter().try_fold((**root).clone(), access)?
         }
-        _ => return Ok(None),
+        _ => return Ok(as_call_on_text(node)),
     }))
+}
+
+fn as_call_on_text(node: &Expr) -> Option<Expr> {
+    Some(match node {
+        Expr::BinaryOp { left, op: BinaryOperator::StringConcat, right } => {
+            of("concat", &[left, right])
+        }
+
+        Expr::Like { negated, expr, pattern, escape_char, .. } => not_if(
+            *negated,
+            of("like", &[expr, pattern, &escape_char.clone().map_or(text(""), Expr::Value)]),
+        ),
+        Expr::SimilarTo { negated, expr, pattern, escape_char } => not_if(
+            *negated,
+            of("$similar", &[expr, pattern, &escape_char.clone().map_or(text(""), Expr::Value)]),
+        ),
+        Expr::Overlay { expr, overlay_what, overlay_from, overlay_for } => {
+            let arguments = [expr, overlay_what, overlay_from].into_iter().chain(overlay_for);
+            call("$overlay", arguments.map(|argument| (**argument).clone()).collect())
+        }
+        Expr::Position { expr, r#in } => of("position", &[expr, r#in]),
+        Expr::Substring { expr, substring_from, substring_for, .. } => {
+            let from = substring_from.as_deref().cloned().unwrap_or(number(1));
+            call(
+                "substring",
+                [(**expr).clone(), from]
+                    .into_iter()
+                    .chain(substring_for.as_deref().cloned())
+                    .collect(),
+            )
+        }
+        Expr::Trim { trim_where, trim_what, expr, .. } => {
+            let name = match trim_where {
+                Some(TrimWhereField::Leading) => "ltrim",
+                Some(TrimWhereField::Trailing) => "rtrim",
+                _ => "trim",
+            };
+            of(name, &[expr, trim_what.as_deref().unwrap_or(&text(" "))])
+        }
+        _ => return None,
+    })
 }
 
 fn rounding(name: &str, value: &Expr, unit: &CeilFloorKind) -> PlanResult<Expr> {
@@ -225,12 +259,32 @@ fn rewrite_call(function: &mut Function, known: &[String]) -> PlanResult<Option<
         }
     }
 
+    if name == "array_agg" {
+        filter_ignored_nulls(function);
+    }
     check_call(&name, function, known)?;
     if function.args == FunctionArguments::None {
         return Ok(Some(call(&name, Vec::new())));
     }
     function.name = Ident::with_span(span, name).into();
     Ok(None)
+}
+
+/// Turns `IGNORE NULLS` into a `FILTER`.
+fn filter_ignored_nulls(function: &mut Function) {
+    let FunctionArguments::List(list) = &mut function.args else { return };
+    if let [FunctionArgumentClause::IgnoreOrRespectNulls(treatment)] = list.clauses[..] {
+        function.null_treatment = Some(treatment);
+        list.clauses.clear();
+    }
+
+    if function.null_treatment.take() == Some(NullTreatment::IgnoreNulls) {
+        let present =
+            values_of(&list.args).into_iter().map(|value| Box::new(Expr::IsNotNull(value.into())));
+        let conditions = function.filter.take().into_iter().chain(present);
+        function.filter = conditions
+            .reduce(|left, right| Expr::BinaryOp { left, op: BinaryOperator::And, right }.into());
+    }
 }
 
 fn check_call(name: &str, function: &Function, known: &[String]) -> PlanResult {
@@ -244,9 +298,6 @@ fn check_call(name: &str, function: &Function, known: &[String]) -> PlanResult {
         refuse!(
             "{shown} belongs into FROM or GROUP BY; select window_start or {shown}_START(..) instead"
         );
-    }
-    if name == "convert_tz" {
-        return Err(no_zones());
     }
     if !known.iter().any(|known| known == name) {
         return Err(Problem::unknown(

@@ -2,7 +2,7 @@
 
 use datafusion_sql::sqlparser::ast::{
     Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident,
-    TableAlias, Value, Visit, Visitor,
+    TableAlias, UnaryOperator, Value, Visit, Visitor,
 };
 use std::ops::ControlFlow;
 
@@ -34,6 +34,14 @@ pub fn text(content: &str) -> Expr {
 
 pub fn number(value: u64) -> Expr {
     Expr::value(Value::Number(value.to_string(), false))
+}
+
+pub fn not_if(negated: bool, condition: Expr) -> Expr {
+    if negated {
+        Expr::UnaryOp { op: UnaryOperator::Not, expr: condition.into() }
+    } else {
+        condition
+    }
 }
 
 pub fn alias(name: Ident) -> TableAlias {

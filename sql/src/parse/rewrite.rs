@@ -1,19 +1,23 @@
 //! Prepares a query for DataFusion's planner, which lacks some of Flink's forms and silently ignores others.
 
 use super::nodes::{alias, arguments_of, call, name_of, values_of};
-use super::{MAX_PARTS, expressions, position, too_many_tables, windows};
+use super::{Hint, MAX_PARTS, Path, expressions, position, too_many_tables, unnest, windows};
 use crate::functions::markers::{AS_OF, END_OF_KEYS};
+use crate::options::Setting;
 use crate::problem::{PlanResult, Problem, refuse};
 use datafusion_sql::sqlparser::ast::{
     BinaryOperator, Distinct, Expr, GroupByExpr, Ident, Join, JoinConstraint, JoinOperator,
-    LimitClause, ObjectName, Query, Select, SelectItem, SetExpr, SetOperator, Spanned, TableFactor,
-    TableVersion, VisitMut, VisitorMut,
+    LimitClause, ObjectName, Query, Select, SelectItem, SetExpr, SetOperator, Spanned, TableAlias,
+    TableFactor, TableVersion, VisitMut, VisitorMut, visit_expressions_mut,
 };
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 
 /// Planning takes quadratic time in the number of columns.
 const MAX_COLUMNS: usize = 2000;
+
+/// The start of the name that a table with a hint gets. Its index follows.
+pub const HINTED: &str = "$hinted ";
 
 /// Visits the queries of a script.
 #[derive(Default)]
@@ -26,6 +30,10 @@ pub struct Rewrite {
     unnamed_subqueries: usize,
     /// The files that queries name instead of a table.
     pub files: Vec<Ident>,
+    /// The hints of the statement that no table has taken yet.
+    pub hints: Vec<Hint>,
+    pub hinted: Vec<(Path, Vec<Setting>)>,
+    draws: u64,
     pub warnings: Vec<String>,
 }
 
@@ -120,6 +128,7 @@ impl Rewrite {
 
     fn relation(&mut self, relation: &mut TableFactor) -> PlanResult {
         match relation {
+            _ if unnest::is_unnest(relation) => self.level().size += 1,
             TableFactor::TableFunction { expr: Expr::Function(function), alias } => {
                 *relation = windows::table(&function.name, arguments_of(function), alias.take())?;
             }
@@ -129,13 +138,13 @@ impl Rewrite {
             TableFactor::Table { name, version: Some(_), .. } => {
                 refuse!(at: position(name.span()), "FOR SYSTEM_TIME AS OF belongs to the right table of a JOIN or LEFT JOIN with ON")
             }
-            TableFactor::Table { name, sample: None, .. } => self.table(name)?,
+            TableFactor::Table { name, sample: None, alias, .. } => self.table(name, alias)?,
             TableFactor::Derived { lateral: false, sample: None, subquery, .. } => {
                 self.check_order(subquery)
             }
             TableFactor::NestedJoin { .. } => {}
             other => {
-                refuse!(at: position(other.span()), "FROM takes tables, files, subqueries and windows; for UNNEST and the like, use .flat_map(..) in Rust")
+                refuse!(at: position(other.span()), "FROM takes tables, files, subqueries, windows and UNNEST; instead of LATERAL, use a JOIN, or UNNEST an array that a function returns")
             }
         }
 
@@ -147,11 +156,18 @@ impl Rewrite {
         Ok(())
     }
 
-    fn table(&mut self, name: &ObjectName) -> PlanResult {
-        let (Some(table), 1) = (name.0[0].as_ident(), name.0.len()) else {
-            refuse!(at: position(name.span()), "unknown table {name}: there are no catalogs, and the name of a file needs quotes, as in FROM '{name}'");
+    fn table(&mut self, name: &mut ObjectName, own_alias: &mut Option<TableAlias>) -> PlanResult {
+        let parts: Vec<_> = name.0.iter().filter_map(|part| part.as_ident().cloned()).collect();
+        let ([table] | [_, table] | [_, _, table]) = &parts[..] else {
+            refuse!(at: position(name.span()), "unknown table {name}: the name of a file needs quotes, as in FROM '{name}'");
         };
 
+        if let Some(index) = self.hints.iter().position(|hint| hint.table == position(table.span)) {
+            *name = Ident::with_span(table.span, format!("{HINTED}{}", self.hinted.len())).into();
+            own_alias.get_or_insert(alias(table.clone()));
+            let path = parts.iter().map(|part| part.value.clone()).collect();
+            self.hinted.push((path, self.hints.remove(index).options));
+        }
         if table.quote_style == Some('\'') {
             self.files.push(table.clone());
         }
@@ -185,7 +201,7 @@ impl VisitorMut for Rewrite {
     }
 
     fn post_visit_expr(&mut self, node: &mut Expr) -> ControlFlow<Problem> {
-        flow(expressions::rewrite(node, &self.functions))
+        flow(expressions::rewrite(node, &self.functions, &mut self.draws))
     }
 }
 
@@ -215,7 +231,14 @@ fn rewrite_select(select: &mut Select) -> PlanResult {
     }
 
     name_columns(select);
-    select.from.iter_mut().flat_map(|from| &mut from.joins).for_each(mark_version);
+    for from in &mut select.from {
+        let mut only_left = name_of_relation(&from.relation);
+        from.joins.iter_mut().for_each(|join| mark_version(join, only_left.take()));
+    }
+    if select.from.len() > MAX_PARTS {
+        return Err(too_many_tables());
+    }
+    unnest::group(&mut select.from);
 
     if let GroupByExpr::Expressions(keys, _) = &mut select.group_by
         && !keys.is_empty()
@@ -276,13 +299,13 @@ fn name_of_relation(relation: &TableFactor) -> Option<&Ident> {
         TableFactor::Table { alias: Some(alias), .. }
         | TableFactor::Derived { alias: Some(alias), .. }
         | TableFactor::TableFunction { alias: Some(alias), .. } => Some(&alias.name),
-        TableFactor::Table { name, .. } => name.0[0].as_ident(),
+        TableFactor::Table { name, .. } => name.0.last()?.as_ident(),
         _ => None,
     }
 }
 
 /// Moves `FOR SYSTEM_TIME AS OF` into the condition of its join, because the planner would drop it.
-fn mark_version(join: &mut Join) {
+fn mark_version(join: &mut Join, only_left: Option<&Ident>) {
     use JoinOperator::{Inner, Join, Left, LeftOuter};
 
     if let Join(constraint) | Inner(constraint) | Left(constraint) | LeftOuter(constraint) =
@@ -291,6 +314,10 @@ fn mark_version(join: &mut Join) {
         && let TableFactor::Table { version, .. } = &mut join.relation
         && let Some(TableVersion::ForSystemTimeAsOf(time)) = version
     {
+        // The time is that of the left side, even if the right one has a column with its name.
+        if let (Expr::Identifier(column), Some(table)) = (&*time, only_left) {
+            *time = Expr::CompoundIdentifier(vec![table.clone(), column.clone()]);
+        }
         let marker = call(AS_OF, vec![time.clone()]);
         *condition = Expr::BinaryOp {
             left: condition.clone().into(),
@@ -299,4 +326,17 @@ fn mark_version(join: &mut Join) {
         };
         *version = None;
     }
+}
+
+/// Reads each `AS OF proctime` as a call, as Flink does if the left side has no such column.
+pub fn call_proctime(query: &mut Query) {
+    _ = visit_expressions_mut(query, |node| {
+        if let Expr::Function(marker) = node
+            && name_of(marker) == AS_OF
+            && marker.args.to_string().trim_end_matches([')', '`']).ends_with(".proctime")
+        {
+            *node = call(AS_OF, vec![call("proctime", Vec::new())]);
+        }
+        ControlFlow::<()>::Continue(())
+    });
 }

@@ -3,12 +3,14 @@
 use super::dialect::Flink;
 use super::{MAX_DEPTH, position, take, too_deep};
 use crate::problem::{PlanResult, Problem, refuse};
+use crate::row::maps;
 use crate::row::types::{DeclaredTime, ITEM, TIME, array_of, column, timestamp};
+use crate::row::zones::{self, LocalZone};
 use arrow::datatypes::{DataType, Field};
 use datafusion_sql::sqlparser::parser::Parser;
 use datafusion_sql::sqlparser::tokenizer::Token;
 
-const NAMES: [&str; 16] = [
+const NAMES: [&str; 18] = [
     "BOOLEAN",
     "TINYINT",
     "SMALLINT",
@@ -23,7 +25,9 @@ const NAMES: [&str; 16] = [
     "DATE",
     "TIME",
     "TIMESTAMP",
+    "TIMESTAMP_LTZ",
     "ARRAY",
+    "MAP",
     "ROW",
 ];
 
@@ -35,31 +39,29 @@ pub struct DeclaredType {
     pub is_padded: bool,
 }
 
-pub fn type_named(name: &str) -> PlanResult<DataType> {
-    Ok(parse(&mut Parser::new(&Flink::new(0)).try_with_sql(name)?)?.data_type)
+pub fn type_named(name: &str, zone: LocalZone) -> PlanResult<DataType> {
+    Ok(parse(&mut Parser::new(&Flink::new(0, zone)).try_with_sql(name)?, zone)?.data_type)
 }
 
-pub fn parse(parser: &mut Parser<'_>) -> PlanResult<DeclaredType> {
-    Ok(of_column(parser, "")?.0)
+pub fn parse(parser: &mut Parser<'_>, zone: LocalZone) -> PlanResult<DeclaredType> {
+    Ok(of_column(parser, "", zone)?.0)
 }
 
 /// Also returns what the script says about the times in a column.
 pub fn of_column(
     parser: &mut Parser<'_>,
     name: &str,
+    zone: LocalZone,
 ) -> PlanResult<(DeclaredType, Vec<DeclaredTime>)> {
     let path = vec![name.to_owned()];
-    let mut reader = TypeParser { parser, has_closed_outer: false, path, times: Vec::new() };
+    let mut reader = TypeParser { parser, zone, has_closed_outer: false, path, times: Vec::new() };
     Ok((reader.declared(0)?, reader.times))
-}
-
-pub fn no_maps() -> Problem {
-    Problem::new("MAP is not supported; use ROW<..> for fixed keys, or STRING with JSON_VALUE")
 }
 
 /// Reads one type, with those inside it.
 struct TypeParser<'p, 'a> {
     parser: &'p mut Parser<'a>,
+    zone: LocalZone,
     /// `>>` is one token, and ends two types.
     has_closed_outer: bool,
     /// The names from the column down to the present part.
@@ -73,14 +75,21 @@ impl TypeParser<'_, '_> {
         let name = word.value.to_uppercase();
         let declared = match &*name {
             _ if depth > MAX_DEPTH => Err(too_deep()),
-            "ARRAY" | "ROW" => self.nested(&name, depth).map(|data_type| DeclaredType {
-                data_type,
-                length: None,
-                is_padded: false,
-            }),
+            "ARRAY" | "ROW" | "MAP" | "MULTISET" => self
+                .nested(&name, depth)
+                .map(|data_type| DeclaredType { data_type, length: None, is_padded: false }),
             _ => self.simple(&name),
         };
-        declared.map_err(|problem| problem.at(position(word.span)))
+        let mut declared = declared.map_err(|problem| problem.at(position(word.span)))?;
+
+        if !self.has_closed_outer && take(self.parser, "ARRAY") {
+            declared = DeclaredType {
+                data_type: array_of(declared.data_type),
+                length: None,
+                is_padded: false,
+            };
+        }
+        Ok(declared)
     }
 
     fn simple(&mut self, name: &str) -> PlanResult<DeclaredType> {
@@ -107,8 +116,10 @@ impl TypeParser<'_, '_> {
             "BYTES" | "VARBINARY" | "BINARY" => DataType::Binary,
             "DATE" => DataType::Date32,
             "TIME" => TIME,
-            "TIMESTAMP" | "TIMESTAMP_LTZ" => timestamp(numbers.first().copied().unwrap_or(6)),
-            "MAP" | "MULTISET" => return Err(no_maps()),
+            "TIMESTAMP" | "TIMESTAMP_LTZ" => zones::with(
+                &timestamp(numbers.first().copied().unwrap_or(6)),
+                self.zone.filter(|_| is_instant),
+            ),
             _ => return Err(Problem::unknown("type", name, NAMES)),
         };
 
@@ -135,10 +146,10 @@ impl TypeParser<'_, '_> {
             self.parser.expect_token(&Token::Lt)?;
         }
 
-        let data_type = if name == "ARRAY" {
-            array_of(self.part(ITEM, depth)?)
-        } else {
-            DataType::Struct(self.fields(depth)?.into())
+        let data_type = match name {
+            "ARRAY" => array_of(self.part(ITEM, depth)?),
+            "ROW" => DataType::Struct(self.fields(depth)?.into()),
+            _ => self.entries(name, depth)?,
         };
 
         if has_parentheses {
@@ -153,11 +164,29 @@ impl TypeParser<'_, '_> {
         Ok(data_type)
     }
 
+    fn entries(&mut self, name: &str, depth: usize) -> PlanResult<DataType> {
+        self.path.push(maps::ENTRY.to_owned());
+        let key = self.part(maps::KEY, depth)?;
+        let data_type = if name == "MAP" {
+            self.parser.expect_token(&Token::Comma)?;
+            maps::map_of(key, self.part(maps::VALUE, depth)?)
+        } else {
+            maps::multiset_of(key)
+        };
+        self.path.pop();
+        Ok(data_type)
+    }
+
     fn fields(&mut self, depth: usize) -> PlanResult<Vec<Field>> {
         let mut fields = Vec::new();
         loop {
             let name = self.parser.parse_identifier()?;
             fields.push(column(&name.value, self.part(&name.value, depth)?));
+            let has_description =
+                matches!(self.parser.peek_token().token, Token::SingleQuotedString(_));
+            if has_description && !self.has_closed_outer {
+                self.parser.advance_token();
+            }
             if self.has_closed_outer || !self.parser.consume_token(&Token::Comma) {
                 return Ok(fields);
             }
@@ -169,7 +198,7 @@ impl TypeParser<'_, '_> {
         let part = self.declared(depth + 1)?;
         self.path.pop();
 
-        if !self.has_closed_outer {
+        if !self.has_closed_outer && !take(self.parser, "NULL") {
             take(self.parser, "NOT NULL");
         }
         Ok(part.data_type)

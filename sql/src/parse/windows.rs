@@ -27,6 +27,7 @@ pub fn group_keys(key: Expr) -> Vec<Expr> {
         Expr::Function(function) if KINDS.contains(&&*name_of(function)) => WINDOW_BOUNDS
             .map(|bound| marker(bound, &name_of(function), &values_of(arguments_of(function))))
             .into(),
+        Expr::Tuple(keys) => keys.iter().cloned().flat_map(group_keys).collect(),
         _ => vec![key],
     }
 }
@@ -35,6 +36,9 @@ pub fn group_keys(key: Expr) -> Vec<Expr> {
 pub fn bound(function: &Function) -> Option<Expr> {
     let name = name_of(function);
     let (kind, bound) = name.split_once('_').filter(|(kind, _)| KINDS.contains(kind))?;
+    if bound == "proctime" {
+        return Some(call(bound, Vec::new()));
+    }
     let index = ["start", "end", "rowtime"].iter().position(|known| *known == bound)?;
     Some(marker(WINDOW_BOUNDS[index], kind, &values_of(arguments_of(function))))
 }
@@ -64,13 +68,13 @@ pub fn table(
     };
 
     let mut subquery =
-        Parser::new(&Flink::new(0)).try_with_sql("SELECT * FROM input")?.parse_query()?;
+        Parser::new(&Flink::new(0, None)).try_with_sql("SELECT * FROM input")?.parse_query()?;
     let SetExpr::Select(select) = &mut *subquery.body else { unreachable!("the text is a SELECT") };
     let mut arguments = [&time, intervals].concat();
 
     match (input, &mut select.from[0].relation) {
         (Expr::Tuple(names), TableFactor::Table { name, .. })
-            if let [Expr::Identifier(table), partition @ ..] = &names[..] =>
+            if let [Expr::CompoundIdentifier(table), partition @ ..] = &names[..] =>
         {
             *name = table.clone().into();
             arguments.extend_from_slice(partition);

@@ -2,7 +2,6 @@
 
 use super::records::RecordType;
 use crate::functions::Functions;
-use crate::functions::aggregates::Aggregate;
 use crate::functions::typed::{Typed, to_arrays};
 use crate::problem::{PlanResult, refuse};
 use crate::row::arrays::{from_array, to_array};
@@ -56,7 +55,7 @@ pub fn register<A: Record, F: RustFunction<A>>(
     let name = name.to_lowercase();
     let is_word = !name.is_empty()
         && name.chars().all(|character| character.is_alphanumeric() || character == '_');
-    if !is_word || functions.get(&name).is_some() || Aggregate::named(&name).is_some() {
+    if !is_word || functions.get(&name).is_some() || Functions::is_reserved(&name) {
         return Err(Error::user(format_args!(
             "could not add the function '{name}': its name must be a word that no other function has"
         )));

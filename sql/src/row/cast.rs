@@ -3,7 +3,7 @@
 use super::decimal::{self, Digits};
 use super::text::{self, Style};
 use super::time::{self, DAY_MILLIS};
-use super::{Value, ValueResult, types};
+use super::{Value, ValueResult, maps, types, zones};
 use arrow::datatypes::DataType::{self, *};
 use arrow::datatypes::i256;
 
@@ -12,6 +12,7 @@ pub fn is_possible(from: &DataType, to: &DataType) -> bool {
         (Interval(_), _) => false,
         (Null, _) | (_, Utf8) => true,
         (Utf8, _) => !to.is_nested(),
+        _ if maps::is_map(from) != maps::is_map(to) => false,
         (Date32, Timestamp(..)) | (Timestamp(..), Date32 | Time32(_) | Timestamp(..)) => true,
         (List(from), List(to)) => is_possible(from.data_type(), to.data_type()),
         (Struct(from), Struct(to)) => {
@@ -36,14 +37,21 @@ pub fn cast(value: &Value, from: &DataType, to: &DataType) -> ValueResult {
         (Value::Text(text), ..) => text::parse(text, to),
         (Value::Bool(_), ..) => cast(&Value::Int(value.is_true().into()), &Int64, to),
         (Value::Int(number), _, Boolean) => Ok(Value::from(*number != 0)),
+        (Value::Time(_) | Value::Micros(_), ..) if zones::of(from) != zones::of(to) => {
+            let local = zones::to_local(value, zones::of(from));
+            let converted = cast(&local, &zones::strip(from), &zones::strip(to))?;
+            Ok(zones::to_instant(&converted, zones::of(to)))
+        }
         (Value::Time(_) | Value::Micros(_), _, Time32(_)) => {
             Ok(Value::Time(value.int().rem_euclid(DAY_MILLIS)))
         }
         (Value::Time(_) | Value::Micros(_), _, Date32 | Timestamp(..)) => {
             Ok(time::value_at(value.micros(), to))
         }
-        (Value::List(items), List(from), List(to)) => {
-            list(items.iter().map(|item| cast(item, from.data_type(), to.data_type())))
+        (Value::List(items), List(old), List(new)) => {
+            let items =
+                list(items.iter().map(|item| cast(item, old.data_type(), new.data_type())))?;
+            Ok(if maps::is_map(to) { maps::union(&[items]) } else { items })
         }
         (Value::List(items), Struct(from), Struct(to)) => list(
             items

@@ -44,6 +44,15 @@ pub enum Exactness {
     Sampled,
 }
 
+/// The treatment of an entry of a map whose key is `NULL`, when it is written.
+#[derive(Clone, Default, PartialEq)]
+pub enum NullKeys {
+    #[default]
+    Fail,
+    Drop,
+    Literal(String),
+}
+
 /// The way in which the values of a table are read and written.
 #[derive(Clone, Default)]
 pub struct Rules {
@@ -52,6 +61,11 @@ pub struct Rules {
     pub has_iso_times: bool,
     /// A value that can't be read is `NULL`.
     pub ignores_errors: bool,
+    /// A record that lacks a column is a bad one.
+    pub requires_fields: bool,
+    /// Fields with `NULL` are not written.
+    pub omits_nulls: bool,
+    pub null_keys: NullKeys,
     pub null_text: Option<String>,
     /// The decimal sign and the separator of thousands in CSV.
     pub numbers: Numbers,
@@ -113,6 +127,14 @@ pub(super) struct Column {
     pub parts: Option<&'static Layout>,
 }
 
+impl Column {
+    /// Returns the key and the value of a map's entries.
+    pub fn of_map(&self) -> Option<&'static [Column; 2]> {
+        let entry = &self.parts.filter(|_| super::maps::is_map(&self.data_type))?.columns[0];
+        entry.parts?.columns.first_chunk()
+    }
+}
+
 impl Layout {
     /// Describes some columns, each with its place in a row. It is never freed, because serde needs static names.
     pub fn new(
@@ -169,6 +191,15 @@ impl Layout {
     /// Returns a row as it is read from a record without values.
     pub fn nulls(&self) -> Row {
         (0..self.width).map(|_| Value::Null).collect()
+    }
+
+    /// Returns a row as it is read from a record that has only the first column.
+    pub fn with_first(&self, value: Value) -> Row {
+        let mut row = self.nulls();
+        if let Some(index) = self.columns[0].index {
+            row[index] = value;
+        }
+        row
     }
 
     /// Returns the value that the first column has in a row.

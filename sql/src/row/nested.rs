@@ -1,27 +1,36 @@
-//! Rows and arrays as text, such as `(1, [a, NULL, 'b, c'])`, which is their form in CSV.
+//! Rows, arrays and maps as text, such as `(1, [a, NULL, 'b, c'], {k=2})`, which is their form in CSV.
 
-use super::Value;
 use super::text::{self, Style};
+use super::{Value, maps};
 use arrow::datatypes::DataType;
 
 /// The characters that end an item without quotes.
 const ENDS: [char; 3] = [',', ')', ']'];
+const ENDS_IN_MAPS: [char; 3] = [',', '=', '}'];
 
 pub fn show(items: &[Value], data_type: &DataType, style: Style) -> String {
-    let shown = items
-        .iter()
-        .enumerate()
-        .filter_map(|(index, item)| Some(show_item(item, type_of_item(data_type, index)?, style)));
+    if let Some(types) = maps::parts(data_type) {
+        let show_pair = |pair: &Value| {
+            [0, 1]
+                .map(|part| show_item(&pair.items()[part], types[part], style, ENDS_IN_MAPS))
+                .join("=")
+        };
+        return format!("{{{}}}", items.iter().map(show_pair).collect::<Vec<_>>().join(", "));
+    }
+
+    let shown = items.iter().enumerate().filter_map(|(index, item)| {
+        Some(show_item(item, type_of_item(data_type, index)?, style, ENDS))
+    });
     let [open, close] = brackets(data_type);
     format!("{open}{}{close}", shown.collect::<Vec<_>>().join(", "))
 }
 
 /// Puts an item in quotes if it couldn't be read back without them. Flink's `CAST` never does.
-fn show_item(item: &Value, data_type: &DataType, style: Style) -> String {
+fn show_item(item: &Value, data_type: &DataType, style: Style, ends: [char; 3]) -> String {
     let shown = text::show(item, data_type, style);
     let is_leaf = !item.is_missing() && !data_type.is_nested();
     let is_unclear =
-        matches!(&*shown, "" | "NULL") || shown.starts_with('\'') || shown.contains(ENDS);
+        matches!(&*shown, "" | "NULL") || shown.starts_with('\'') || shown.contains(ends);
 
     if style == Style::Output && is_leaf && is_unclear {
         format!("'{}'", shown.replace('\'', "''"))
@@ -45,15 +54,27 @@ fn take_items(rest: &mut &str, data_type: &DataType) -> Option<Value> {
         if !items.is_empty() {
             *rest = rest.strip_prefix(", ").or(rest.strip_prefix(','))?;
         }
-        items.push(take_item(rest, type_of_item(data_type, items.len())?)?);
+        items.push(match maps::parts(data_type) {
+            Some(types) => take_pair(rest, types)?,
+            None => take_item(rest, type_of_item(data_type, items.len())?, ENDS)?,
+        });
     }
     *rest = &rest[1..];
+    if maps::is_map(data_type) {
+        return Some(maps::union(&[Value::list(items)]));
+    }
 
     let lacks_fields = matches!(data_type, DataType::Struct(fields) if items.len() < fields.len());
     (!lacks_fields).then(|| Value::list(items))
 }
 
-fn take_item(rest: &mut &str, data_type: &DataType) -> Option<Value> {
+fn take_pair(rest: &mut &str, [key, value]: [&DataType; 2]) -> Option<Value> {
+    let key = take_item(rest, key, ENDS_IN_MAPS)?;
+    *rest = rest.strip_prefix('=')?;
+    Some(Value::list([key, take_item(rest, value, ENDS_IN_MAPS)?]))
+}
+
+fn take_item(rest: &mut &str, data_type: &DataType, ends: [char; 3]) -> Option<Value> {
     if data_type.is_nested() && !rest.starts_with("NULL") {
         return take_items(rest, data_type);
     }
@@ -61,7 +82,7 @@ fn take_item(rest: &mut &str, data_type: &DataType) -> Option<Value> {
         return text::parse_field(&take_quoted(rest)?, data_type).ok();
     }
 
-    let (word, after) = rest.split_at(rest.find(ENDS)?);
+    let (word, after) = rest.split_at(rest.find(ends)?);
     *rest = after;
     if word == "NULL" { Some(Value::Null) } else { text::parse_field(word, data_type).ok() }
 }
@@ -86,7 +107,11 @@ fn type_of_item(data_type: &DataType, index: usize) -> Option<&DataType> {
 }
 
 fn brackets(data_type: &DataType) -> [char; 2] {
-    if matches!(data_type, DataType::Struct(_)) { ['(', ')'] } else { ['[', ']'] }
+    match data_type {
+        DataType::Struct(_) => ['(', ')'],
+        map if maps::is_map(map) => ['{', '}'],
+        _ => ['[', ']'],
+    }
 }
 
 #[cfg(test)]

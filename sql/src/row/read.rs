@@ -65,6 +65,18 @@ fn read_fields<'de, A: MapAccess<'de>>(
     Ok(row)
 }
 
+fn read_all_fields<'de, A: MapAccess<'de>>(layout: &Layout, fields: A) -> Result<Row, A::Error> {
+    let mut lacking = vec![true; layout.names.len()];
+    let row = read_fields(layout, fields, |_, position| {
+        position.into_iter().for_each(|position| lacking[position] = false)
+    })?;
+
+    match lacking.iter().position(|lacks| *lacks) {
+        Some(position) => Err(Error::missing_field(layout.names[position])),
+        None => Ok(row),
+    }
+}
+
 /// Visits a record.
 struct Fields(&'static Layout);
 
@@ -77,6 +89,10 @@ impl<'de> Visitor<'de> for Fields {
 
     fn visit_map<A: MapAccess<'de>>(self, fields: A) -> Result<TableRow, A::Error> {
         let layout = self.0;
+        if layout.rules.requires_fields {
+            return Ok(layout.row(read_all_fields(layout, fields)?));
+        }
+
         let is_checked = layout.rules.typing != Typing::Declared && !layout.warning.is_completed();
         if !is_checked {
             return Ok(layout.row(read_fields(layout, fields, |_, _| {})?));

@@ -2,7 +2,7 @@
 
 use super::decimal::{self, Digits};
 use super::time::{self, SECOND_MICROS};
-use super::{Value, ValueResult, nested, types};
+use super::{Value, ValueResult, nested, types, zones};
 use arrow::datatypes::DataType;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use std::fmt::{Debug, UpperExp};
@@ -74,6 +74,7 @@ fn show_float<F: Copy + Debug + UpperExp + Into<f64>>(number: F, style: Style) -
 }
 
 fn show_time(value: &Value, data_type: &DataType, style: Style) -> String {
+    let value = &zones::to_local(value, zones::of(data_type));
     let Ok(time) = time::to_civil(value.micros()) else { return format!("{} ms", value.int()) };
     let has_fractions =
         matches!(data_type, DataType::Timestamp(..)) && time::resolution(data_type) < SECOND_MICROS;
@@ -125,7 +126,9 @@ pub fn parse(text: &str, data_type: &DataType) -> ValueResult {
         DataType::Float32 => word.parse::<f32>().ok().map(|number| f64::from(number).into()),
         DataType::Float64 => word.parse::<f64>().ok().map(Value::from),
         DataType::Timestamp(..) | DataType::Date32 => {
-            time::parse_leniently(word).map(|micros| time::value_at(micros, data_type))
+            let zone = zones::of(data_type).filter(|_| !time::has_offset(word));
+            time::parse_leniently(word)
+                .map(|micros| zones::to_instant(&time::value_at(micros, data_type), zone))
         }
         DataType::Time32(_) => {
             time::parse_time_of_day(word).map(|micros| time::value_at(micros, data_type))

@@ -1,4 +1,4 @@
-//! Converts between the calendar, which is always that of UTC, and microseconds since 1970.
+//! Converts between the calendar and microseconds since 1970.
 
 use super::{Value, ValueResult};
 use arrow::datatypes::{DataType, TimeUnit};
@@ -67,6 +67,11 @@ pub fn parse(text: &str) -> Option<i64> {
 
     let local = pieces.date().to_datetime(pieces.time().unwrap_or_default());
     Some(to_micros(local) - i64::from(offset) * SECOND_MICROS)
+}
+
+/// Returns `true` if a time ends with its distance from UTC.
+pub fn has_offset(text: &str) -> bool {
+    text.split_once([' ', 'T']).is_some_and(|(_, time)| time.contains(['Z', 'z', '+', '-']))
 }
 
 /// Also reads parts with a single digit, as Flink does: `2024-1-5 9:30:00`.

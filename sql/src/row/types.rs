@@ -1,6 +1,6 @@
 //! SQL's types as Arrow's: their names, and the type in which two of them meet.
 
-use super::decimal;
+use super::{decimal, maps, zones};
 use arrow::datatypes::DataType::{self, *};
 use arrow::datatypes::{Field, Fields, TimeUnit};
 
@@ -45,6 +45,15 @@ pub fn for_parquet(column: &Field, times: &[DeclaredTime]) -> Field {
                 DeclaredTime::of(times, column.name()).is_none_or(|time| time.is_instant);
             Timestamp(TimeUnit::Millisecond.max(*unit), is_instant.then(|| "+00:00".into()))
         }
+        map @ List(entry) if maps::is_map(map) => {
+            let pair = for_parquet(&Field::clone(entry).with_name(maps::ENTRY), &within);
+            let Struct(parts) = pair.data_type() else { unreachable!("an entry is a pair") };
+            let key = Field::clone(&parts[0]).with_nullable(false);
+            Map(
+                Field::new_struct(maps::ENTRY, vec![key.into(), parts[1].clone()], false).into(),
+                false,
+            )
+        }
         List(item) => List(for_parquet(item, &within).into()),
         Struct(fields) => Struct(fields.iter().map(|field| for_parquet(field, &within)).collect()),
         other => other.clone(),
@@ -58,6 +67,24 @@ pub fn column(name: &str, data_type: DataType) -> Field {
 
 pub fn array_of(item: DataType) -> DataType {
     List(column(ITEM, item).into())
+}
+
+/// Returns an array or a map like the one that has `item`, with another type for that.
+pub fn list_like(item: &Field, data_type: DataType) -> DataType {
+    List(item.clone().with_data_type(data_type).into())
+}
+
+/// Returns the type of the elements of an array or a multiset, or of the pairs of a map.
+pub fn element_of(collection: &DataType) -> &DataType {
+    match (collection, maps::parts(collection)) {
+        (_, Some([element, _])) if maps::is_multiset(collection) => element,
+        (List(item), _) => item.data_type(),
+        _ => &Null,
+    }
+}
+
+pub fn has_rows(collection: &DataType) -> bool {
+    matches!(element_of(collection), Struct(_))
 }
 
 /// Returns the type of `TIMESTAMP(digits)`.
@@ -84,6 +111,16 @@ pub fn are_alike(one: &DataType, other: &DataType) -> bool {
     one == other || finest_unit(one).is_some() && name(one) == name(other)
 }
 
+/// Returns the name of a column's type in a `CREATE TABLE`.
+pub fn declared_name(data_type: &DataType) -> String {
+    match data_type {
+        Null => "STRING".to_owned(),
+        Timestamp(TimeUnit::Second, _) => name(data_type) + "(0)",
+        Timestamp(TimeUnit::Millisecond, _) => name(data_type) + "(3)",
+        _ => name(data_type),
+    }
+}
+
 /// Returns the name in SQL. Checkpoints contain it, so it lacks the precision of timestamps.
 pub fn name(data_type: &DataType) -> String {
     let word = match data_type {
@@ -99,9 +136,16 @@ pub fn name(data_type: &DataType) -> String {
         Binary => "BYTES",
         Date32 => "DATE",
         Time32(_) => "TIME",
+        Timestamp(..) if zones::of(data_type).is_some() => "TIMESTAMP_LTZ",
         Timestamp(..) => "TIMESTAMP",
         Interval(_) | Duration(_) => "INTERVAL",
         Decimal128(precision, scale) => return format!("DECIMAL({precision}, {scale})"),
+        List(_) if maps::is_multiset(data_type) => {
+            return format!("MULTISET<{}>", name(element_of(data_type)));
+        }
+        List(_) if let Some([key, value]) = maps::parts(data_type) => {
+            return format!("MAP<{}, {}>", name(key), name(value));
+        }
         List(item) => return format!("ARRAY<{}>", name(item.data_type())),
         Struct(fields) => {
             let describe = |field: &Field| {
@@ -124,6 +168,7 @@ pub fn nearest(foreign: &DataType) -> Option<DataType> {
         Null | Boolean | Int8 | Int16 | Int32 | Int64 | Float32 | Float64 | Decimal128(_, 0..) => {
             foreign.clone()
         }
+        own if maps::is_map(own) || zones::of(own).is_some() => own.clone(),
         UInt8 | UInt16 => Int32,
         UInt32 | UInt64 => Int64,
         Float16 => Float32,
@@ -153,14 +198,23 @@ pub fn common(one: &DataType, other: &DataType) -> Option<DataType> {
         _ if one == other => one.clone(),
         (Null, known) | (known, Null) => known.clone(),
         (Date32, time @ Timestamp(..)) | (time @ Timestamp(..), Date32) => time.clone(),
-        (Timestamp(one, _), Timestamp(other, _)) => Timestamp(*one.max(other), None),
-        (Struct(fields), Struct(others)) if are_alike(one, other) => {
+        (Timestamp(one, zone), Timestamp(other, other_zone)) => {
+            Timestamp(*one.max(other), zone.clone().or(other_zone.clone()))
+        }
+        (Struct(fields), Struct(others))
+            if fields
+                .iter()
+                .map(|field| field.name())
+                .eq(others.iter().map(|field| field.name())) =>
+        {
             let fields = fields.iter().zip(others).map(|(field, other)| {
                 Some(column(field.name(), common(field.data_type(), other.data_type())?))
             });
             Struct(fields.collect::<Option<Fields>>()?)
         }
-        (List(one), List(other)) => array_of(common(one.data_type(), other.data_type())?),
+        (List(one), List(other)) if one.name() == other.name() => {
+            list_like(one, common(one.data_type(), other.data_type())?)
+        }
         _ if !one.is_numeric() || !other.is_numeric() => return None,
         (Float32, whole) | (whole, Float32) if whole.is_integer() => Float32,
         _ if one.is_floating() || other.is_floating() => Float64,
@@ -172,7 +226,8 @@ pub fn common(one: &DataType, other: &DataType) -> Option<DataType> {
 /// Returns `true` if a value may be written to a column without `CAST`. A number that is too large is an error of its row.
 pub fn is_assignable(from: &DataType, to: &DataType) -> bool {
     match (from, to) {
-        (Null, _) | (Date32 | Timestamp(..), Timestamp(..)) => true,
+        (Null, _) | (Date32 | Timestamp(..), Date32 | Timestamp(..)) => true,
+        _ if maps::is_map(from) != maps::is_map(to) => false,
         (List(from), List(to)) => is_assignable(from.data_type(), to.data_type()),
         (Struct(from), Struct(to)) => {
             from.len() == to.len()

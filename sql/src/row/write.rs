@@ -1,10 +1,10 @@
 //! Writes a row in any format, as a struct with the columns of its [`Layout`].
 
-use super::Value;
-use super::layout::{Column, Layout, Notation, Rules, TableRow};
+use super::layout::{Column, Layout, Notation, NullKeys, Rules, TableRow};
 use super::text::{self, Style};
+use super::{Value, maps};
 use arrow::datatypes::{DataType, TimeUnit};
-use serde::ser::{Error, Serialize, SerializeStruct, Serializer};
+use serde::ser::{Error, Serialize, SerializeMap, SerializeStruct, Serializer};
 use serde_json::value::RawValue;
 use tidegate::prelude::Timestamp;
 
@@ -24,9 +24,41 @@ fn write_fields<S: Serializer>(
 
     for (name, column) in names.iter().zip(columns) {
         let value = column.index.map_or(Value::NULL, |index| &values[index]);
-        fields.serialize_field(name, &Cell { value, column, rules })?;
+        if !(rules.omits_nulls && value.is_null()) {
+            fields.serialize_field(name, &Cell { value, column, rules })?;
+        }
     }
     fields.end()
+}
+
+/// Only Arrow has keys that are not text.
+fn write_map<S: Serializer>(
+    map: &Value,
+    [keys, values]: &[Column; 2],
+    rules: &Rules,
+    output: S,
+) -> Result<S::Ok, S::Error> {
+    let kept =
+        || maps::pairs(map).filter(|(key, _)| !key.is_null() || rules.null_keys != NullKeys::Drop);
+    let mut entries = output.serialize_map(Some(kept().count()))?;
+    for (key, value) in kept() {
+        let value = Cell { value, column: values, rules };
+        match key {
+            Value::Null if let NullKeys::Literal(text) = &rules.null_keys => {
+                entries.serialize_entry(text, &value)?
+            }
+            Value::Null => {
+                return Err(S::Error::custom("a key of a map is NULL; replace it with COALESCE"));
+            }
+            _ if rules.notation == Notation::Arrow => {
+                entries.serialize_entry(&Cell { value: key, column: keys, rules }, &value)?
+            }
+            _ => {
+                entries.serialize_entry(&text::show(key, &keys.data_type, Style::Output), &value)?
+            }
+        }
+    }
+    entries.end()
 }
 
 /// One value, with all that decides how it is written.
@@ -76,6 +108,9 @@ impl Serialize for Cell<'_> {
             }
             (Value::List(values), DataType::Struct(_), _) if let Some(parts) = column.parts => {
                 write_fields(parts, values, output)
+            }
+            (Value::List(_), ..) if let Some(parts) = column.of_map() => {
+                write_map(value, parts, rules, output)
             }
             (Value::List(items), ..) if let Some(parts) = column.parts => {
                 output.collect_seq(items.iter().map(|value| Cell {

@@ -14,6 +14,13 @@ pub fn without_secrets(text: &str, secrets: &[Setting], connectors: &[Listed]) -
         if is_secret { format!("{}'{HIDDEN}'", &found[1]) } else { found[0].to_owned() }
     });
 
+    let bare =
+        Regex::new(r"(?i)(\bSET\s+'?([\w.-]+)'?\s*=\s*)([^\s';][^;]*)").expect("it is valid");
+    let hidden = bare.replace_all(&hidden, |found: &Captures<'_>| {
+        let is_secret = has_literal_secret(&found[2], &found[3], connectors);
+        if is_secret { format!("{}{HIDDEN}", &found[1]) } else { found[0].to_owned() }
+    });
+
     let literals = secrets.iter().map(|secret| format!("'{}'", secret.value.replace('\'', "''")));
     literals.fold(hide_in_script(&hidden), |text, literal| {
         text.replace(&literal, &format!("'{HIDDEN}'"))
@@ -26,13 +33,15 @@ pub fn has_literal_secret(name: &str, value: &str, connectors: &[Listed]) -> boo
     let is_declared_secret =
         declared.any(|option| option.is_secret() && is_listed(name, &[option.name]));
     let name = name.to_lowercase();
-    let secret = if let Some((_, rest)) = value.split_once("password=") {
+    let secret = if let Some((_, rest)) =
+        value.split_once("password=").or(value.split_once("clientSecret="))
+    {
         rest.trim_start_matches(['"', '\''])
     } else if name.ends_with("jaas.config") && !value.contains('=') {
         // It only names a class, as for Amazon's IAM.
         ""
     } else if is_declared_secret
-        || ["password", "secret", "token", "user-info", "key.pem", "jaas.config"]
+        || ["password", "secret", "token", "user-info", "key.pem", "keystore.key", "jaas.config"]
             .iter()
             .any(|word| name.ends_with(word))
     {
@@ -66,7 +75,9 @@ mod tests {
                 SELECT 1"
             )
         };
-        let read = Script::read(&script("tulip", "o''rose"), Extensions::default()).unwrap();
+        let text = script("tulip", "o''rose");
+        let read = Script::read(&crate::parse::split(&text).unwrap(), &text, Extensions::default())
+            .unwrap();
         assert_eq!(read.shown, script("******", "******"));
     }
 }

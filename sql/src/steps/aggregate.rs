@@ -18,6 +18,7 @@ use crate::plan::Node;
 use crate::problem::{PlanResult, refuse};
 use crate::row::types;
 use datafusion_expr::expr::AggregateFunction;
+use datafusion_expr::planner::ContextProvider;
 use datafusion_expr::utils::grouping_set_to_exprlist;
 use datafusion_expr::{Case, Expr, LogicalPlan, lit, logical_plan};
 use tidegate::operator::StateParameters;
@@ -137,15 +138,16 @@ impl Planner<'_> {
             .collect::<PlanResult<Vec<_>>>()?;
         let result_type = function.result_type(&types)?;
 
-        if retracts && function.depends_on_order() {
-            refuse!(near: name, "{} can't take back a row that changes; use MIN, MAX or ROW_NUMBER", name.to_uppercase());
-        }
         let Some(separator) = self.typed(arguments.get(1).unwrap_or(&lit(",")))?.value() else {
             refuse!(near: name, "the separator of LISTAGG must be a literal");
         };
 
         let is_distinct = call.params.distinct;
         let mut argument = arguments[0].clone();
+        if function == Aggregate::Array {
+            argument =
+                self.catalog.get_function_meta("row").expect("it is built in").call(vec![argument]);
+        }
         let mut label = match function {
             _ if is_distinct => format!("{name}(DISTINCT {})", self.names_of(arguments)),
             Aggregate::Count if argument == lit(1_i64) => "count(*)".to_owned(),
@@ -332,7 +334,7 @@ impl Planner<'_> {
 
         if timing.expires() {
             self.warn_of_forgetting(input, demand);
-            let is_extreme = |call: &Call| matches!(call.function, Aggregate::Min | Aggregate::Max);
+            let is_extreme = |call: &Call| call.function.chooses() || call.function.gathers();
             if groups.aggregates.calls.iter().any(is_extreme) {
                 self.warn_of_stored_pairs(input);
             }

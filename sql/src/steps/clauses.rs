@@ -18,6 +18,7 @@ impl Planner<'_> {
             Step::Values(..) => "VALUES".to_owned(),
             Step::Union(..) => "UNION".to_owned(),
             Step::Windows(step) => step.window.to_string(),
+            Step::Unnest(step) => format!("UNNEST({})", self.name_of(&step.collection)),
             Step::Aggregate(step) => self.aggregate_clause(step),
             Step::Top(step) => self.top_clause(&step.selection),
             Step::Join(step) => self.join_clause(step),
@@ -86,7 +87,7 @@ impl Planner<'_> {
 }
 
 /// Gives windows the form that people write. The names of columns have another one, and checkpoints contain those.
-fn with_plain_windows(clause: &str) -> String {
+pub fn with_plain_windows(clause: &str) -> String {
     static WINDOW: LazyLock<Regex> = LazyLock::new(|| {
         Regex::new(r"(TUMBLE|HOP|CUMULATE|SESSION)\(([-0-9 ms,]+) ms\)").expect("it is valid")
     });
@@ -103,7 +104,7 @@ fn with_plain_windows(clause: &str) -> String {
     WINDOW.replace_all(clause, plain).into_owned()
 }
 
-fn interval(millis: i64) -> String {
+pub fn interval(millis: i64) -> String {
     let (unit, size) = UNITS.into_iter().find(|(_, size)| millis % size == 0).unwrap_or(("ms", 1));
     format!("{} {unit}", millis / size)
 }

@@ -54,7 +54,7 @@ impl Role {
     pub fn lag(self) -> Option<i64> {
         match self {
             Role::EventTime { lag } => Some(lag),
-            Role::WindowEnd(_) | Role::WindowTime => Some(0),
+            Role::WindowEnd(Window { zone: None, .. }) | Role::WindowTime => Some(0),
             _ => None,
         }
     }

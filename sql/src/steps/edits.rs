@@ -24,6 +24,7 @@ use tidegate_engine::checkpoint::{Effect, SavedParameters};
 const AGGREGATE: &str = "type in ";
 const TABLE: &str = "table";
 const RESULT: &str = "result";
+const TIME_ZONE: &str = "time zone";
 pub const NEW_JOB: &str = "start a new job with a new target";
 
 /// The part of its input's past on which the results of a step depend.
@@ -58,7 +59,29 @@ impl Planner<'_> {
         sources: &[String],
         memory: Memory,
     ) -> StateParameters {
+        let zone = self.settings.zone.map_or("UTC", |zone| zone.name());
         let parameters = self.late_start(demand, sources, memory).auxiliary();
+        parameters
+            .fixed(TIME_ZONE, zone)
+            .and(self.first_zone(demand))
+            .and(self.reader_parameters(demand))
+    }
+
+    /// Notices a zone for state from a version that had none.
+    fn first_zone(&self, demand: &Demand) -> StateParameters {
+        let zone = self.settings.zone;
+        self.review(demand, move |saved| {
+            let loss = zone.filter(|_| !saved.contains_key(TIME_ZONE)).map(|zone| Effect::Loss {
+                what: format!("has its times in UTC, and now gets them in {}", zone.name()),
+                way_out: format!("change that back, {NEW_JOB}"),
+            });
+            loss.into_iter().collect()
+        })
+    }
+
+    /// Returns the parameters of a step whose rows change, which describe their way to the next one.
+    fn reader_parameters(&self, demand: &Demand) -> StateParameters {
+        let parameters = StateParameters::default();
         let Some(reader) = &demand.reader else { return parameters };
 
         // A new reader would get updates of rows that it has never seen.

@@ -1,11 +1,11 @@
 //! The second pass: compiles a relation for the step that reads it.
 
-use super::columns::{Id, arguments_of, id_of, ids_in};
+use super::columns::{Id, Role, id_of, ids_in};
 use super::reader::{Counting, Reader, Use};
 use super::{Planner, Relation, Step, Traits};
 use crate::calc::Program;
 use crate::calc::compile::{Compiler, move_last_uses};
-use crate::functions::time::CLOCKS;
+use crate::functions::{ambient, clock};
 use crate::operators::calc::{Calc, EventTime, FineTimes, Repeats};
 use crate::plan::{Flow, Node};
 use crate::problem::{PlanResult, refuse};
@@ -79,7 +79,11 @@ impl Planner<'_> {
         let mut outputs = [&keys[..], &values].concat();
         let time = time.map(|Time { value, offset, lag }| {
             let name = self.name_of(&value);
-            EventTime { column: position_or_push(&mut outputs, value), offset, lag, name }
+            let zone = match self.role_of(&value) {
+                Role::WindowEnd(window) if offset < 0 => window.zone,
+                _ => None,
+            };
+            EventTime { column: position_or_push(&mut outputs, value), offset, zone, lag, name }
         });
         if traits.changes {
             let stored = if reader.usage == Use::Stores { &outputs } else { &keys };
@@ -97,10 +101,11 @@ impl Planner<'_> {
         let clause = self.clause_of(&step);
         let clause_after = self.clause_after(&step, &filters, &outputs);
         let (node, layout) = match *step {
-            Step::Scan(table, ids) => self.compile_scan(&table, &ids, &demand),
+            Step::Scan(table, ids) => self.compile_scan(&table, &ids, &demand)?,
             Step::Values(rows, ids) => (Node::Values(rows), ids),
             Step::Union(branches, ids) => self.compile_union(branches, &ids, &demand)?,
             Step::Windows(step) => self.compile_windows(step, &demand)?,
+            Step::Unnest(step) => self.compile_unnest(step, &demand)?,
             Step::Aggregate(step) => self.compile_aggregate(step, &demand)?,
             Step::Top(step) => self.compile_top(step, &demand)?,
             Step::Join(step) => self.compile_join(step, traits.lasting, &demand)?,
@@ -113,7 +118,7 @@ impl Planner<'_> {
         if traits.changes && traits.has_halves {
             calc.doubt_failures();
         }
-        Ok(Flow { uid: demand.uid, clause, node: Box::new(node), calc })
+        Ok(Flow { uid: demand.uid, clause, node: Box::new(node), changes: traits.changes, calc })
     }
 
     /// Decides whether the reader of a step needs the updates that change none of its columns.
@@ -167,6 +172,7 @@ impl Planner<'_> {
         let columns = layout.iter().map(|id| &self.columns[*id]);
 
         let mut program = Program {
+            reads_ambient: filters.iter().chain(outputs).any(reads_ambient),
             inputs: columns
                 .clone()
                 .map(|column| types::column(&column.name, column.data_type.clone()))
@@ -197,17 +203,34 @@ pub fn position_or_push<T: PartialEq>(list: &mut Vec<T>, item: T) -> usize {
     })
 }
 
-/// Returns the first function of the clock that an expression calls.
-pub fn clock_in(expr: &Expr) -> Option<&'static str> {
-    let calls =
-        |clock: &str| expr.exists(|part| Ok(arguments_of(part, clock).is_some())).unwrap_or(false);
-    CLOCKS.into_iter().find(|clock| calls(clock))
+fn first_call(expr: &Expr, is_wanted: fn(&str, &[Expr]) -> bool) -> Option<String> {
+    let mut found = None;
+    _ = expr.exists(|part| {
+        if let Expr::ScalarFunction(call) = part
+            && is_wanted(call.name(), &call.args)
+        {
+            found = Some(call.name().trim_start_matches('$').to_owned());
+        }
+        Ok(found.is_some())
+    });
+    found
+}
+
+pub fn reads_ambient(expr: &Expr) -> bool {
+    first_call(expr, |name, _| ambient::FUNCTIONS.contains(&name)).is_some()
+}
+
+/// Returns the first function in an expression whose result is another one each time, such as one of the clock.
+pub fn clock_in(expr: &Expr) -> Option<String> {
+    first_call(expr, |name, arguments| {
+        ambient::FUNCTIONS.contains(&name) || arguments.is_empty() && clock::is_clock(name)
+    })
 }
 
 /// The old version of a row is computed again when it changes, and must come out the same.
 pub fn check_repeatable(expr: &Expr) -> PlanResult {
     if let Some(clock) = clock_in(expr) {
-        refuse!(near: clock, "{} can't be used on rows that change, except for a column of the final SELECT that isn't a key; use a time from the data", clock.to_uppercase());
+        refuse!(near: &clock, "{} can't be used on rows that change, except for a column of the final SELECT that isn't a key; use a time from the data", clock.to_uppercase());
     }
     Ok(())
 }

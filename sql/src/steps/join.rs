@@ -15,6 +15,7 @@ use crate::operators::stateful::{Stateful, Timing};
 use crate::operators::windows::Window;
 use crate::plan::{Flow, Node};
 use crate::problem::{PlanResult, refuse};
+use crate::row::zones;
 use datafusion_common::JoinType;
 use datafusion_expr::{BinaryExpr, Expr, Operator, logical_plan};
 use std::collections::BTreeSet;
@@ -301,6 +302,10 @@ impl Planner<'_> {
         let (left, operator, right) = step.comparison(condition)?;
         let (left, added) = with_offset(left);
         let (right, subtracted) = with_offset(right);
+        // The distance between an instant and a local time says nothing about their watermarks.
+        if zones::of(&self.type_of(left).ok()?) != zones::of(&self.type_of(right).ok()?) {
+            return None;
+        }
 
         Some(Limit {
             lags: [self.role_of(left).lag()?, self.role_of(right).lag()?],

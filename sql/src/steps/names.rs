@@ -3,6 +3,7 @@
 use super::Planner;
 use super::columns::id_of;
 use crate::calc::intervals::millis_of;
+use crate::functions::ambient;
 use crate::functions::typed::Typed;
 use crate::row::text::{self, Style};
 use crate::row::{Value, types};
@@ -82,7 +83,13 @@ impl Planner<'_> {
                 ("cast", [value, Expr::Literal(ScalarValue::Utf8(Some(target)), _)]) => {
                     format!("CAST({} AS {target})", self.name_of(value))
                 }
-                (name, arguments) => format!("{name}({})", self.names_of(arguments)),
+                // The number of the call would change with each edit before it.
+                (name, [_, arguments @ ..]) if ambient::FUNCTIONS.contains(&name) => {
+                    format!("{}({})", &name[1..], self.names_of(arguments))
+                }
+                (name, arguments) => {
+                    format!("{}({})", name.trim_start_matches('$'), self.names_of(arguments))
+                }
             },
             // The compiler refuses all others.
             _ => String::new(),

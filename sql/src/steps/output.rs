@@ -5,7 +5,9 @@ use super::flow::{Wanted, clock_in, position_or_push};
 use super::reader::{Counting, Reader, Use};
 use super::top::{Ordered, Selection};
 use super::{Planner, Query, Relation, Step};
+use crate::catalog::CatalogTable;
 use crate::operators::stateful::Timing;
+use crate::parse::Statement;
 use crate::plan::Answer;
 use crate::problem::{PlanResult, Problem, refuse};
 use crate::row::types;
@@ -14,6 +16,10 @@ use arrow::datatypes::{Field, Fields};
 use datafusion_common::ScalarValue;
 use datafusion_common::tree_node::TreeNode;
 use datafusion_expr::{Expr, LogicalPlan, lit};
+use std::sync::Arc;
+
+/// The most statements that write to one table.
+const MAX_INSERTS: usize = 200;
 
 /// The form in which a program wants an answer.
 pub enum Wish<'a> {
@@ -26,14 +32,29 @@ pub enum Wish<'a> {
     },
 }
 
+/// The rows of one `INSERT`.
+pub struct Insertion {
+    /// The columns that the query fills; empty for all.
+    pub columns: Vec<String>,
+    /// The columns that `PARTITION (..)` fills, with their values.
+    pub partition: Vec<(String, String)>,
+    pub query: Query,
+}
+
+pub fn tables_in(query: &Query) -> Vec<Arc<Table>> {
+    let mut tables = Vec::new();
+    _ = query.exists(|node| {
+        if let LogicalPlan::TableScan(scan) = node {
+            tables.push(CatalogTable::of(scan).table.clone());
+        }
+        Ok(false)
+    });
+    tables
+}
+
 impl Planner<'_> {
     fn is_bounded(&self, query: &Query) -> PlanResult<bool> {
-        let is_endless = query.exists(|node| match node {
-            LogicalPlan::TableScan(scan) => {
-                Ok(!self.catalog.table(scan.table_name.table())?.table.is_bounded())
-            }
-            _ => Ok(false),
-        })?;
+        let is_endless = tables_in(query).iter().any(|table| !table.is_bounded());
         if is_endless && self.settings.is_batch {
             refuse!(
                 "batch mode needs input that ends; remove 'execution.runtime-mode', or set 'scan.bounded.mode' = 'latest-offset'"
@@ -44,7 +65,10 @@ impl Planner<'_> {
 
     fn begin(&mut self, name: &str, query: &Query, wants_final: bool) -> PlanResult<Relation> {
         self.scope = vec![name.to_owned()];
-        self.is_final = self.is_bounded(query)? && (wants_final || self.settings.is_batch);
+        // Such a table's own rows change, so no step sees them all as new ones.
+        let has_versions = tables_in(query).iter().any(|table| table.reads_versions());
+        self.is_final =
+            self.is_bounded(query)? && !has_versions && (wants_final || self.settings.is_batch);
         self.lower(query, Vec::new())
     }
 
@@ -57,6 +81,24 @@ impl Planner<'_> {
             relation.outputs.pop();
         }
 
+        let columns = self.result_columns(query, &relation)?;
+        let limit = match &*relation.step {
+            Step::Top(top)
+                if top.selection.is_permanent && !relation.traits.changes && !has_checkpoints =>
+            {
+                top.selection.limit
+            }
+            _ => None,
+        };
+        Ok(Answer { limit, ..self.answer(relation, Vec::new(), columns, Reader::default())? })
+    }
+
+    pub fn columns_of(&mut self, query: &Query) -> PlanResult<Fields> {
+        let relation = self.begin("query", query, true)?;
+        self.result_columns(query, &relation)
+    }
+
+    fn result_columns(&self, query: &Query, relation: &Relation) -> PlanResult<Fields> {
         let mut columns: Vec<Field> = Vec::new();
         for (field, value) in query.schema().fields().iter().zip(&relation.outputs) {
             let mut names = std::iter::once(field.name().clone())
@@ -67,18 +109,7 @@ impl Planner<'_> {
             columns.push(types::column(&name, self.type_of(value)?));
         }
 
-        let limit = match &*relation.step {
-            Step::Top(top)
-                if top.selection.is_permanent && !relation.traits.changes && !has_checkpoints =>
-            {
-                top.selection.limit
-            }
-            _ => None,
-        };
-        Ok(Answer {
-            limit,
-            ..self.answer(relation, Vec::new(), columns.into(), Reader::default())?
-        })
+        Ok(columns.into())
     }
 
     /// Plans a query for a Rust type. Fields take the columns with their names; those of a tuple take them in order.
@@ -133,14 +164,17 @@ impl Planner<'_> {
         self.answer(relation, key, fields.clone(), reader)
     }
 
-    /// Plans `INSERT INTO table (named..) query`.
-    pub fn insert(&mut self, table: &Table, named: &[String], query: &Query) -> PlanResult<Answer> {
+    /// Returns the rows of one `INSERT`, with the columns of its table.
+    fn rows_for(
+        &mut self,
+        table: &Table,
+        accepts: Accepts,
+        insertion: &Insertion,
+    ) -> PlanResult<Relation> {
         let name = &table.name;
-        let accepts = table.accepts().map_err(|problem| problem.near(name))?;
-        let mut relation = self.begin(name, query, false)?;
-        let columns = table.written_columns();
+        let mut relation = self.begin(name, &insertion.query, false)?;
         relation.outputs = self
-            .values_for(&columns, named, &relation.outputs)
+            .values_for(&table.written_columns(), insertion, &relation.outputs)
             .map_err(|problem| problem.near(name))?;
 
         if relation.traits.changes && accepts == Accepts::NewRows {
@@ -151,6 +185,34 @@ impl Planner<'_> {
             };
             refuse!(near: name, "the rows of this query change, and '{name}' only appends; {for_files}group by a window, or write to 'upsert-kafka' or 'jdbc' with a PRIMARY KEY");
         }
+
+        Ok(relation)
+    }
+
+    /// Plans all `INSERT`s into one table, as a union.
+    pub fn insert<'s>(
+        &mut self,
+        table: &Table,
+        insertions: impl Iterator<Item = (&'s Statement, &'s Insertion)>,
+    ) -> PlanResult<Answer> {
+        let accepts = table.accepts().map_err(|problem| problem.near(&table.name))?;
+        let columns = table.written_columns();
+
+        let mut branches = Vec::new();
+        for (statement, insertion) in insertions {
+            if branches.len() == MAX_INSERTS {
+                refuse!(
+                    "more than {MAX_INSERTS} statements write to '{}'; list many rows after one VALUES",
+                    table.name
+                );
+            }
+            branches.push(
+                self.rows_for(table, accepts, insertion)
+                    .map_err(|problem| statement.locate(problem))?,
+            );
+        }
+        let relation =
+            if branches.len() == 1 { branches.remove(0) } else { self.union_of(branches)? };
 
         let (key, ordered, usage) = match accepts {
             Accepts::Upserts => (table.written_key(), Ordered::Upserts, Use::WritesUpserts),
@@ -172,6 +234,7 @@ impl Planner<'_> {
         let required = columns.iter().enumerate().filter(|(_, column)| !column.is_nullable());
         answer.flow.calc.required =
             required.map(|(index, column)| (skipped + index, column.name().clone())).collect();
+        answer.flow.calc.drops_incomplete_rows = self.settings.drops_incomplete_rows;
         Ok(answer)
     }
 
@@ -244,12 +307,18 @@ impl Planner<'_> {
     fn values_for(
         &self,
         columns: &Fields,
-        named: &[String],
+        Insertion { columns: named, partition, .. }: &Insertion,
         values: &[Expr],
     ) -> PlanResult<Vec<Expr>> {
         let all: Vec<_> = columns.iter().map(|column| column.name().clone()).collect();
-        let named = if named.is_empty() { &all } else { named };
-        if let Some(unknown) = named.iter().find(|name| !all.contains(name)) {
+        let fixed = |name: &String| partition.iter().find(|(known, _)| known == name);
+        let others: Vec<_> = all.iter().filter(|name| fixed(name).is_none()).cloned().collect();
+        let named = if named.is_empty() { &others } else { named };
+        if let Some(unknown) = named
+            .iter()
+            .chain(partition.iter().map(|(name, _)| name))
+            .find(|name| !all.contains(name))
+        {
             return Err(Problem::unknown("column", unknown, &all));
         }
         if named.len() != values.len() {
@@ -268,7 +337,11 @@ impl Planner<'_> {
                 .position(|name| name == column.name())
                 .map_or(&null, |index| &values[index])
         };
-        columns.iter().map(|column| self.assigned(value_of(column), column)).collect()
+        let assigned = columns.iter().map(|column| match fixed(column.name()) {
+            Some((_, text)) => self.converted(&lit(text), column.data_type()),
+            None => self.assigned(value_of(column), column),
+        });
+        assigned.collect()
     }
 
     fn assigned(&self, value: &Expr, column: &Field) -> PlanResult<Expr> {

@@ -2,14 +2,17 @@
 
 use super::columns::{Id, Role, id_of, ids_in, reference, references, substitute};
 use super::flow::{Compiled, Demand, position_or_push};
+use super::reader::Use;
 use super::{Lasting, Planner, Relation, Step, Traits};
 use crate::catalog::CatalogTable;
 use crate::operators::calc::EventTime;
 use crate::plan::{Node, Plan, Scan};
-use crate::problem::PlanResult;
+use crate::problem::{PlanResult, refuse};
+use crate::settings::{Edition, PARTITION_FOLDERS};
 use datafusion_common::Column;
 use datafusion_expr::Expr;
 use std::sync::Arc;
+use tidegate::operator::StateParameters;
 
 /// A table that the job reads.
 pub struct Reading {
@@ -19,19 +22,21 @@ pub struct Reading {
     /// The positions in `ids` of what its rows contain. Later readers only append to them.
     columns: Vec<usize>,
     readers: usize,
+    /// Describes those that get its changes as they come. Checkpoints contain these texts.
+    readers_of_changes: Vec<String>,
     /// A join waits until the table has been read as far as it was there at the start.
     pub is_awaited: bool,
 }
 
 impl Planner<'_> {
-    pub(super) fn scan(&mut self, name: &str) -> PlanResult<Relation> {
-        let source = self.catalog.table(name)?.clone();
+    pub(super) fn scan(&mut self, source: Arc<CatalogTable>) -> PlanResult<Relation> {
         let table = &source.table;
+        let name = table.name.as_str();
         table.check_readable().map_err(|problem| problem.near(name))?;
         self.tables.push(table.clone());
 
         let mut ids: Vec<_> = table
-            .columns
+            .query_columns
             .iter()
             .map(|field| self.add_column(field.name(), field.data_type().clone(), Role::Plain))
             .collect();
@@ -51,6 +56,9 @@ impl Planner<'_> {
 
         let traits = Traits {
             is_bounded: table.is_bounded(),
+            changes: table.reads_versions(),
+            has_halves: table.reads_versions(),
+            lasting: if table.reads_versions() { Lasting::AsTable } else { Lasting::No },
             tables: format!("'{name}'"),
             sources: vec![name.to_owned()],
             ..Traits::default()
@@ -75,7 +83,9 @@ impl Planner<'_> {
         table: &Arc<CatalogTable>,
         ids: &[Id],
         demand: &Demand,
-    ) -> Compiled {
+    ) -> PlanResult<Compiled> {
+        self.check_versions(table, ids, demand)?;
+
         let known = self.readings.iter().position(|reading| Arc::ptr_eq(&reading.table, table));
         let index = known.unwrap_or_else(|| {
             let columns = time_position(table).into_iter().collect();
@@ -84,6 +94,7 @@ impl Planner<'_> {
                 ids: ids.to_vec(),
                 columns,
                 readers: 0,
+                readers_of_changes: Vec::new(),
                 is_awaited: false,
             });
             self.readings.len() - 1
@@ -91,10 +102,32 @@ impl Planner<'_> {
 
         let reading = &mut self.readings[index];
         reading.readers += 1;
+        if let Some(reader) = &demand.reader {
+            reading.readers_of_changes.push(format!(
+                "{} {}",
+                reader.description,
+                reader.result.as_deref().unwrap_or_default()
+            ));
+            reading.readers_of_changes.sort();
+        }
         for position in (0..ids.len()).filter(|position| demand.needed.contains(&ids[*position])) {
             position_or_push(&mut reading.columns, position);
         }
-        (Node::Scan(index), reading.columns.iter().map(|position| ids[*position]).collect())
+        Ok((Node::Scan(index), reading.columns.iter().map(|position| ids[*position]).collect()))
+    }
+
+    /// Refuses a query that would not recognise the old rows of a table without a key.
+    fn check_versions(&self, source: &CatalogTable, ids: &[Id], demand: &Demand) -> PlanResult {
+        let Some(reader) = &demand.reader else { return Ok(()) };
+        let compared = if reader.usage == Use::Stores { &demand.needed } else { &demand.filtered };
+
+        if let Some(column) =
+            source.table.columns_of_messages().find(|column| compared.contains(&ids[*column]))
+        {
+            let name = &self.columns[ids[column]].name;
+            refuse!(near: name, "the old version of a row lacks its '{name}', so it can't be stored or filtered; give '{}' a PRIMARY KEY", source.table.name);
+        }
+        Ok(())
     }
 
     /// Completes a plan once all of its queries are compiled.
@@ -108,18 +141,41 @@ impl Planner<'_> {
         for scan in &plan.scans {
             plan.warnings.extend(scan.table.doubts_about(&scan.columns));
         }
+        self.note_edition(plan);
         plan.warnings.extend(self.warnings);
         Ok(())
     }
 
+    fn note_edition(&self, plan: &mut Plan) {
+        let chosen = self.settings.has_partition_folders;
+        let by_default = plan
+            .inserts
+            .iter()
+            .find(|(table, _)| table.has_partitioned_files() && chosen.is_none());
+        plan.has_partition_folders = chosen.unwrap_or(self.edition == Edition::Present);
+        plan.differs_from_first_edition =
+            by_default.is_some() || self.has_found_keys && self.settings.join_plan.is_none();
+
+        if let Some((table, _)) = by_default.filter(|_| !plan.has_partition_folders) {
+            plan.warnings.push(format!("'{}' gets no folders for PARTITIONED BY; for a new job, SET '{PARTITION_FOLDERS}' = 'true'", table.name));
+        }
+    }
+
     fn source_of(&self, reading: &Reading) -> PlanResult<Scan> {
-        let Reading { table: source, ids, columns, readers, is_awaited } = reading;
+        let Reading { table: source, ids, columns, readers, readers_of_changes, is_awaited } =
+            reading;
+        let mut parameters = StateParameters::default();
+        if !readers_of_changes.is_empty() {
+            parameters = parameters.fixed("next step", readers_of_changes.join("; ").trim_end());
+        }
+
         let mut scan = Scan {
             table: source.table.clone(),
             columns: columns.clone(),
             calc: None,
             readers: *readers,
             is_awaited: *is_awaited,
+            parameters,
         };
         let Some(time) = source.time else { return Ok(scan) };
 
@@ -135,6 +191,7 @@ impl Planner<'_> {
         let time = EventTime {
             column: 0,
             offset: 0,
+            zone: None,
             lag: 0,
             name: source.schema.field(time).name().clone(),
         };

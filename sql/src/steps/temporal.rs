@@ -10,6 +10,7 @@ use crate::operators::pairing::{Pairing, Side};
 use crate::operators::stateful::Timing;
 use crate::plan::{Flow, Node};
 use crate::problem::{PlanResult, refuse};
+use crate::row::zones;
 use crate::tables::lookup::LookupTable;
 use arrow::datatypes::DataType;
 use datafusion_common::Column;
@@ -85,6 +86,12 @@ impl Planner<'_> {
                 right.input.traits.tables
             );
         };
+
+        if zones::of(&self.type_of(time)?) != zones::of(&self.type_of(&version_time)?) {
+            refuse!(
+                "the event times of this join are a TIMESTAMP and a TIMESTAMP_LTZ; declare both alike"
+            );
+        }
 
         step.timing = Timing::InEventTime { time_to_live: None };
         left.time = Some(Time::of(time, lag));
@@ -188,7 +195,7 @@ impl Planner<'_> {
         for key in &right.keys {
             match ids_in([key]).first().map(|id| id - ids[0]) {
                 Some(column) if column < source.table.columns.len() => {
-                    keys.push((column, self.type_of(key)?))
+                    keys.push((column, zones::strip(&self.type_of(key)?)))
                 }
                 _ => {
                     refuse!(near: "SYSTEM_TIME", "a lookup can't be by the computed column {}; use a stored one", self.name_of(key))

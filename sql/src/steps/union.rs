@@ -32,15 +32,18 @@ impl Planner<'_> {
     }
 
     pub(super) fn union(&mut self, node: &Union) -> PlanResult<Relation> {
-        let mut branches = node
+        let branches = node
             .inputs
             .iter()
             .map(|input| self.lower(input, Vec::new()))
             .collect::<PlanResult<Vec<_>>>()?;
+        self.union_of(branches)
+    }
 
+    pub(super) fn union_of(&mut self, mut branches: Vec<Relation>) -> PlanResult<Relation> {
         let mut ids = Vec::new();
         let mut definitions = Vec::new();
-        for index in 0..node.schema.fields().len() {
+        for index in 0..branches[0].outputs.len() {
             let values = branches.iter_mut().map(|branch| &mut branch.outputs[index]).collect();
             let data_type = self.unify(values).map_err(|problem| problem.near("UNION"))?;
 

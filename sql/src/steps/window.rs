@@ -12,6 +12,7 @@ use crate::operators::windows::{Shape, Window};
 use crate::plan::Node;
 use crate::problem::{PlanResult, refuse};
 use crate::row::types::{self, TIMESTAMP};
+use crate::row::zones;
 use arrow::datatypes::DataType;
 use datafusion_expr::{Expr, Projection};
 
@@ -79,7 +80,9 @@ impl Planner<'_> {
             rest.iter().cloned().partition(Expr::any_column_refs);
 
         let shape = shape(&kind, &intervals).map_err(|problem| problem.near(&kind))?;
-        let window = Window { shape, is_by_clock: self.role_of(time) == Role::ProcessingTime };
+        let zone = zones::of(&self.type_of(time)?);
+        let window =
+            Window { shape, zone, is_by_clock: self.role_of(time) == Role::ProcessingTime };
         let time = self
             .time_for_windows(&input, time)
             .map_err(|problem| problem.at(position_of(time)).near(&kind))?;
@@ -98,7 +101,7 @@ impl Planner<'_> {
         let bounds = [0, 1, 2].map(|index| {
             self.add_column(
                 format!("{} of {window}", &WINDOW_BOUNDS[index][1..]),
-                TIMESTAMP,
+                zones::with(&TIMESTAMP, zone.filter(|_| index == 2)),
                 roles[index],
             )
         });

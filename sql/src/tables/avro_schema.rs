@@ -1,6 +1,7 @@
 //! The Avro schema of a table's columns. It is the one that Flink derives, so that both can share a subject.
 
-use crate::row::types::FINE_TIMESTAMP;
+use crate::row::maps;
+use crate::row::types::{self, FINE_TIMESTAMP};
 use arrow::datatypes::{DataType, Field, Fields};
 use serde_json::{Value, json};
 
@@ -48,6 +49,11 @@ fn of_field(name: &str, field: &Field, read_with: ReadWith) -> Value {
             json!({ "type": "long", "logicalType": "timestamp-micros" })
         }
         DataType::Timestamp(..) => json!({ "type": "long", "logicalType": "timestamp-millis" }),
+        map if let Some([_, value]) = maps::parts(map) => {
+            let value =
+                types::column(maps::VALUE, value.clone()).with_nullable(!maps::is_multiset(map));
+            json!({ "type": "map", "values": of_field(name, &value, read_with) })
+        }
         DataType::List(item) => {
             json!({ "type": "array", "items": of_field(name, item, read_with) })
         }

@@ -6,6 +6,7 @@ use super::source::Reading;
 use super::{Accepts, Rows, Table};
 use crate::options::{Options, Setting};
 use crate::problem::{PlanResult, refuse};
+use crate::row::zones::LocalZone;
 use std::any::Any;
 use std::sync::Arc;
 use tidegate::connectors::Tls;
@@ -58,9 +59,14 @@ impl Listed {
 /// A `CREATE TABLE`, as its connector sees it.
 pub struct Declaration<'a> {
     pub listed: &'a Listed,
+    /// The last part of the table's name.
+    pub name: &'a str,
     /// It has its columns and its key, but no connector yet.
     pub table: &'a Table,
     pub partitions: &'a [String],
+    /// The declared length of each column.
+    pub lengths: &'a [Option<u64>],
+    pub zone: LocalZone,
     /// An option with a default is always there.
     pub options: &'a Options,
     pub warnings: &'a mut Vec<String>,
@@ -107,6 +113,14 @@ pub struct Abilities {
     pub is_endless: bool,
     /// Its records have a topic, a partition, an offset and a time.
     pub has_message_metadata: bool,
+    /// They are Debezium's, too.
+    pub has_envelopes: bool,
+    /// One subtask reads it.
+    pub is_serial: bool,
+    /// What a checkpoint has read of it is gone.
+    pub consumes: bool,
+    /// It is written exactly once, and a job from scratch would add the same rows again.
+    pub commits: bool,
     pub allows_lookups: bool,
     pub accepts: Option<Accepts>,
 }
@@ -117,6 +131,8 @@ pub enum Reads {
     NewRows,
     /// Upserts, and deletions that have only the key.
     Changes,
+    /// Changes with their whole old rows.
+    Versions,
 }
 
 /// The rows that a job is about to write.
@@ -127,6 +143,8 @@ pub struct Writing<'a> {
     pub skipped: usize,
     /// The query updates or deletes its rows.
     pub has_changes: bool,
+    /// Files get a folder for each partition.
+    pub has_folders: bool,
     pub on_error: OnError,
 }
 

@@ -251,9 +251,9 @@ impl TableConnector for DeclaredTable {
         Abilities {
             reads: (read.is_some() || find.is_some()).then_some(Reads::NewRows),
             is_endless: is_endless(self),
-            has_message_metadata: false,
             allows_lookups: find.is_some(),
             accepts: self.writer().map(|(accepts, _)| accepts),
+            ..Abilities::default()
         }
     }
 

@@ -57,11 +57,7 @@ impl TableOption {
     }
 
     pub(crate) fn default_setting(&self) -> Option<Setting> {
-        Some(Setting {
-            name: self.name.to_owned(),
-            value: self.default?.to_owned(),
-            position: None,
-        })
+        Some(Setting::implied(self.name, self.default?))
     }
 }
 
@@ -87,6 +83,7 @@ mod tests {
     use super::*;
     use crate::tables::CONNECTORS;
     use crate::tables::connector::COMMON_OPTIONS;
+    use crate::tables::flink_options::{OF_CONNECTORS, OF_FORMATS, Treatment};
     use tidegate::actors::cluster_client::secrets::is_secret;
 
     const INTRODUCTION: &str = "# Options of tables\n\n\
@@ -104,6 +101,29 @@ mod tests {
         text
     }
 
+    fn section_of_flink() -> String {
+        let mut text = "\n## Other options of Flink\n\nThe first row that has an option counts. The options of a format follow its name and a dot.\n\n\
+            | of | options | treatment |\n|---|---|---|\n".to_owned();
+        for (owners, rules) in OF_CONNECTORS.iter().chain(OF_FORMATS) {
+            for (names, treatment) in *rules {
+                let treatment = match treatment {
+                    Treatment::Renamed(name) => format!("applied as `{name}`"),
+                    Treatment::Ignored => "ignored, with a warning".to_owned(),
+                    Treatment::Only([], advice) => format!("refused; {advice}"),
+                    Treatment::Only(values, advice) => {
+                        format!("refused unless it is `{}`; {advice}", values.join("` or `"))
+                    }
+                };
+                text += &format!(
+                    "| {} | `{}` | {treatment} |\n",
+                    owners.join(", "),
+                    names.join("`, `")
+                );
+            }
+        }
+        text
+    }
+
     #[test]
     fn the_manual_has_each_option() {
         let mut page = INTRODUCTION.to_owned() + &section("All tables", COMMON_OPTIONS.iter());
@@ -111,6 +131,7 @@ mod tests {
             let names: Vec<_> = alike.iter().map(|listed| listed.name).collect();
             page += &section(&names.join(", "), alike[0].options());
         }
+        page += &section_of_flink();
 
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/table-options.md");
         if std::env::var_os("TIDEGATE_WRITE_MANUAL").is_some() {

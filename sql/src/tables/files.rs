@@ -9,8 +9,9 @@ use super::{Accepts, Rows, Table, avro_schema, inference, sink};
 use crate::options::Setting;
 use crate::problem::{PlanResult, refuse};
 use crate::row::layout::{Exactness, Layout, Notation, Rules, TableRow, Typing};
+use crate::row::text::{self, Style};
 use crate::row::types;
-use arrow::datatypes::DataType;
+use arrow::datatypes::{DataType, Fields};
 use std::path::{Path, PathBuf};
 use tidegate::prelude::*;
 use tidegate::stream::SinkHandle;
@@ -73,7 +74,8 @@ pub struct Files {
     trusted: Paths,
     roll_interval: Option<Duration>,
     roll_bytes: Option<u64>,
-    is_partitioned: bool,
+    /// The columns of `PARTITIONED BY`.
+    partitions: Vec<String>,
     escapes_formulas: bool,
 }
 
@@ -111,7 +113,7 @@ impl Files {
             trusted: Paths::default(),
             roll_interval: None,
             roll_bytes: None,
-            is_partitioned: false,
+            partitions: Vec::new(),
             escapes_formulas: false,
         }
     }
@@ -128,18 +130,11 @@ impl Files {
         declared.check_options(&of_format)?;
         let outage_timeout = declared.outage_timeout()?;
 
-        let Declaration { options, table, partitions, warnings, .. } = declared;
+        let Declaration { options, partitions, .. } = declared;
         if let (Kind::Avro | Kind::Parquet, Some(option)) =
             (format.kind, options.get(ENCODING).or(options.get(RECORD_SIZE)))
         {
             refuse!(at: option.position, "'{}' is only for files of text; remove it", option.name);
-        }
-        let is_partitioned = !partitions.is_empty();
-        if is_partitioned {
-            warnings.push(format!(
-                "'{}' gets no folders for PARTITIONED BY; files that are written have all columns",
-                table.name
-            ));
         }
 
         let paths = |name| {
@@ -155,10 +150,14 @@ impl Files {
             monitor_interval: options.read(MONITOR_INTERVAL, Setting::duration)?,
             roll_interval: options.read(ROLL_INTERVAL, Setting::duration)?,
             roll_bytes: options.read(FILE_SIZE, Setting::bytes)?,
-            is_partitioned,
+            partitions: partitions.to_vec(),
             escapes_formulas: options.read(ESCAPE_FORMULAS, Setting::flag)?.unwrap_or(false),
             ..Files::at(&options.required(PATH)?.value, format)
         })
+    }
+
+    pub fn is_partitioned(&self) -> bool {
+        !self.partitions.is_empty()
     }
 
     /// Returns `true` if some of its files may be those that another table writes.
@@ -217,8 +216,18 @@ impl Files {
     }
 
     /// By default, the sink replaces the files of a run without checkpoints, which nobody expects of `INSERT INTO`.
-    fn adding<E: Clone>(&self, sink: FileSink<E>) -> FileSink<E> {
-        rolling!(self, sink.keep_earlier_output())
+    fn add_sink<E: files::Encode<TableRow>>(
+        &self,
+        records: DataStream<TableRow>,
+        sink: FileSink<E>,
+        folders: Vec<impl Folder>,
+    ) -> SinkHandle {
+        let sink = rolling!(self, sink.keep_earlier_output());
+        if folders.is_empty() {
+            records.sink("sink", sink)
+        } else {
+            records.sink("sink", sink.bundled().with_levels(folders))
+        }
     }
 }
 
@@ -228,9 +237,9 @@ impl TableConnector for Files {
         Abilities {
             reads: Some(Reads::NewRows),
             is_endless: self.monitor_interval.is_some(),
-            has_message_metadata: false,
             allows_lookups: self.monitor_interval.is_none(),
             accepts: Some(if has_changes { Accepts::Changes } else { Accepts::NewRows }),
+            ..Abilities::default()
         }
     }
 
@@ -242,7 +251,7 @@ impl TableConnector for Files {
             Kind::Avro if self.monitor_interval.is_some() => {
                 refuse!("Avro files can't be followed; remove 'source.monitor-interval'")
             }
-            kind if self.is_partitioned && kind != Kind::Parquet => refuse!(
+            kind if self.is_partitioned() && kind != Kind::Parquet => refuse!(
                 "only Parquet takes columns from the names of folders; remove PARTITIONED BY"
             ),
             _ => Ok(()),
@@ -268,7 +277,7 @@ impl TableConnector for Files {
                 reading.with(layout, self.text_source(self.csv_source(table, layout)?, on_error))
             }
             Kind::Raw => {
-                check_one_text(table)?;
+                check_one_text(table, &table.columns)?;
                 reading.with(
                     layout(Matching::ByPosition),
                     self.text_source(FileSource::lines(path), on_error),
@@ -295,17 +304,34 @@ impl TableConnector for Files {
         })
     }
 
-    fn write(&self, Writing { table, rows, .. }: Writing<'_>) -> PlanResult<SinkHandle> {
+    fn write(
+        &self,
+        Writing { table, rows, has_folders, .. }: Writing<'_>,
+    ) -> PlanResult<SinkHandle> {
         let Files { path, format, .. } = self;
         format.check_writable(&[ENCODING, SKIP_LINES])?;
+
+        let partitions =
+            self.partitions.iter().filter(|_| has_folders).map(|name| table.column(name));
+        let partitions = partitions.collect::<PlanResult<Vec<_>>>()?;
+        let folders: Vec<_> = partitions.iter().map(|column| folder_of(table, *column)).collect();
+        let inside: Vec<_> =
+            table.physical().into_iter().filter(|column| !partitions.contains(column)).collect();
+        let Some(&first) = inside.first() else {
+            refuse!(
+                "the files of '{}' would have no column; remove one from PARTITIONED BY",
+                table.name
+            );
+        };
+        let columns = table.fields(&inside);
 
         let (layout, rows) = match format.kind {
             Kind::DebeziumJson => table.envelopes(rows, format, 0),
             Kind::Parquet => {
                 let rules = Rules { notation: Notation::Arrow, ..Rules::default() };
-                (table.written_layout(&table.physical(), 0, &rules), rows)
+                (table.written_layout(&inside, 0, &rules), rows)
             }
-            _ => (table.written_layout(&table.physical(), 0, &format.rules), rows),
+            _ => (table.written_layout(&inside, 0, &format.rules), rows),
         };
         let records = sink::records(rows, layout);
 
@@ -315,36 +341,54 @@ impl TableConnector for Files {
                     .header(format.has_header.unwrap_or(false))
                     .delimiter(format.delimiter.unwrap_or(b','))
                     .escape_formulas(self.escapes_formulas);
-                records.sink("sink", self.adding(sink))
+                self.add_sink(records, sink, folders)
             }
             Kind::Avro => {
                 let schema = format
                     .text("schema")
-                    .unwrap_or(avro_schema::of(&table.columns, ReadWith::WritersSchema));
-                records.sink("sink", self.adding(FileSink::avro(path, &schema).skip_type_check()))
+                    .unwrap_or(avro_schema::of(&columns, ReadWith::WritersSchema));
+                self.add_sink(records, FileSink::avro(path, &schema).skip_type_check(), folders)
             }
             Kind::Parquet => {
-                let columns = table
-                    .columns
+                let columns = columns
                     .iter()
                     .map(|column| types::for_parquet(column, &table.declared_times))
                     .collect();
-                records.sink("sink", rolling!(self, FileSink::parquet(path).with_columns(columns)))
+                records.sink(
+                    "sink",
+                    rolling!(self, FileSink::parquet(path).with_columns(columns))
+                        .with_levels(folders),
+                )
             }
             Kind::Raw => {
-                check_one_text(table)?;
-                let sink = FileSink::lines_with(path, |row: &TableRow, out| {
-                    out.write_all(row.values[0].bytes())
+                check_one_text(table, &columns)?;
+                let sink = FileSink::lines_with(path, move |row: &TableRow, out| {
+                    out.write_all(row.values[first].bytes())
                 });
-                records.sink("sink", self.adding(sink))
+                self.add_sink(records, sink, folders)
             }
-            _ => records.sink("sink", self.adding(FileSink::json_lines(path))),
+            _ => self.add_sink(records, FileSink::json_lines(path), folders),
         })
     }
 }
 
-fn check_one_text(table: &Table) -> PlanResult {
-    match &table.columns[..] {
+/// Names one level of folders for a row.
+trait Folder: Fn(&TableRow) -> String + Clone + Send + Sync + 'static {}
+
+impl<F: Fn(&TableRow) -> String + Clone + Send + Sync + 'static> Folder for F {}
+
+fn folder_of(table: &Table, column: usize) -> impl Folder + use<> {
+    let field = table.columns[column].clone();
+    move |row: &TableRow| match &row.values[column] {
+        value if value.is_null() => format!("{}=", field.name()),
+        value => {
+            format!("{}={}", field.name(), text::show(value, field.data_type(), Style::Output))
+        }
+    }
+}
+
+fn check_one_text(table: &Table, columns: &Fields) -> PlanResult {
+    match &columns[..] {
         [only] if *only.data_type() == DataType::Utf8 => Ok(()),
         _ => refuse!(
             "'{}' has the format 'raw', which needs a single column of the type STRING",

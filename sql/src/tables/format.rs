@@ -2,7 +2,7 @@
 
 use crate::options::{Options, Setting};
 use crate::problem::{PlanResult, refuse};
-use crate::row::layout::{Notation, Rules, TableRow};
+use crate::row::layout::{Notation, NullKeys, Rules, TableRow};
 use arrow::datatypes::TimeUnit;
 use tidegate_connectors::format::SchemaRegistry;
 use tidegate_connectors::format::text::{Csv, Numbers};
@@ -12,6 +12,10 @@ const ESCAPE: &str = "escape-in-quotes";
 const NO_QUOTES: &str = "disable-quote-character";
 const DECIMAL_COMMA: &str = "decimal-comma";
 const THOUSANDS: &str = "thousands-separator";
+const COMMENTS: &str = "allow-comments";
+const NULL_KEYS: &str = "map-null-key.mode";
+const NULL_KEY_TEXT: &str = "map-null-key.literal";
+const OMITS_NULLS: &str = "encode.ignore-null-fields";
 
 /// The formats that tables can have.
 #[derive(Clone, Copy, PartialEq)]
@@ -44,17 +48,30 @@ impl Kind {
                 NO_QUOTES,
                 DECIMAL_COMMA,
                 THOUSANDS,
+                COMMENTS,
             ],
-            Kind::Json => &["timestamp-format.standard", "fail-on-missing-field", "schema-include"],
+            Kind::Json => &[
+                "timestamp-format.standard",
+                "fail-on-missing-field",
+                "schema-include",
+                OMITS_NULLS,
+                NULL_KEYS,
+                NULL_KEY_TEXT,
+            ],
             Kind::DebeziumJson => &[
                 "timestamp-format.standard",
                 "fail-on-missing-field",
                 "schema-include",
                 "timestamp-unit",
+                OMITS_NULLS,
+                NULL_KEYS,
+                NULL_KEY_TEXT,
             ],
             Kind::RegistryAvro | Kind::RegistryJson | Kind::DebeziumAvro => &[
                 "url",
                 "schema",
+                "subject",
+                "ssl.ca.location",
                 "basic-auth.user-info",
                 "basic-auth.credentials-source",
                 "bearer-auth.token",
@@ -69,7 +86,8 @@ impl Kind {
                 "outage-timeout",
             ],
             Kind::Avro => &["schema"],
-            Kind::Parquet | Kind::MessagePack | Kind::Raw => &[],
+            Kind::Raw => &["endianness"],
+            Kind::Parquet | Kind::MessagePack => &[],
         }
     }
 }
@@ -133,10 +151,19 @@ impl Format {
             ])
         })?;
 
-        if let Some(option) = options.get(&own("fail-on-missing-field"))
-            && option.flag()?
-        {
-            return Err(option.invalid("'false', because a missing field is always NULL"));
+        let literal =
+            NullKeys::Literal(options.text(&own(NULL_KEY_TEXT)).unwrap_or("null".to_owned()));
+        let modes = [("FAIL", NullKeys::Fail), ("DROP", NullKeys::Drop), ("LITERAL", literal)];
+        format.rules.null_keys =
+            options.read(&own(NULL_KEYS), |option| option.choice(&modes))?.unwrap_or_default();
+        format.rules.omits_nulls = options.read(&own(OMITS_NULLS), Setting::flag)?.unwrap_or(false);
+        if let Some(option) = options.get(&own("fail-on-missing-field")) {
+            format.rules.requires_fields = option.flag()?;
+            if format.rules.requires_fields && format.kind.is_debezium() {
+                return Err(
+                    option.invalid("'false', because a missing field of a change is always NULL")
+                );
+            }
         }
 
         let mut format = Format { prefix, options: options.clone(), ..format };
@@ -157,7 +184,7 @@ impl Format {
         Ok(&self.options.required(&format!("{}{option}", self.prefix))?.value)
     }
 
-    fn read<T>(
+    pub fn read<T>(
         &self,
         option: &str,
         read: impl FnOnce(&Setting) -> PlanResult<T>,
@@ -182,6 +209,9 @@ impl Format {
         let mut csv = self.read(ESCAPE, delimiter)?.map(|escape| Csv::default().escape(escape));
         if self.read(NO_QUOTES, Setting::flag)? == Some(true) {
             csv = Some(csv.unwrap_or_default().quoting(false));
+        }
+        if self.read(COMMENTS, Setting::flag)? == Some(true) {
+            csv = Some(csv.unwrap_or_default().comments(true));
         }
         // Columns convert their numbers themselves. This only ends the reader's doubt about them.
         if self.text(DECIMAL_COMMA).is_some() {
@@ -211,6 +241,9 @@ impl Format {
             let (user, password) = login.split_once(':').unwrap_or((&login, ""));
             registry = registry.basic_auth(user, password);
         }
+        if let Some(path) = self.text("ssl.ca.location") {
+            registry = registry.tls(tidegate::connectors::Tls::new().authority(path));
+        }
         if let Some(token) = self.text("bearer-auth.token") {
             registry = registry.bearer_token(token);
         }
@@ -224,6 +257,11 @@ impl Format {
 fn delimiter(option: &Setting) -> PlanResult<u8> {
     match option.value.as_bytes() {
         br"\t" => Ok(b'\t'),
+        [b'\\', b'u', b'0', b'0', code @ ..]
+            if let Ok(&[control @ (1..=9 | 14..=31)]) = hex::decode(code).as_deref() =>
+        {
+            Ok(control)
+        }
         [single] if !b"\"\r\n".contains(single) => Ok(*single),
         _ => Err(option.invalid(r"one character such as ';', or '\t'")),
     }

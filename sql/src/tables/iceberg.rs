@@ -5,7 +5,7 @@ use super::connector::{
 };
 use super::declared::declare_options;
 use super::{Accepts, Table, sink};
-use crate::options::Setting;
+use crate::options::{Options, Setting, is_listed};
 use crate::problem::{PlanResult, refuse};
 use crate::row::layout::{Notation, Rules};
 use crate::row::types;
@@ -64,6 +64,34 @@ declare_options! { OPTIONS:
 pub const ICEBERG: Listed =
     Listed { name: "iceberg", options: &[OPTIONS, MIRROR_OPTIONS, TLS_OPTIONS], open: &open };
 
+/// Returns the options of a table in a catalog of the type `iceberg`. Some of its own are properties of the table there.
+pub fn options_in_iceberg_catalog(
+    catalog: &Options,
+    database: &str,
+    own: &[Setting],
+) -> Vec<Setting> {
+    let mut options =
+        vec![Setting::implied("connector", ICEBERG.name), Setting::implied(DATABASE, database)];
+    options.extend(
+        catalog
+            .0
+            .iter()
+            .filter(|option| !is_listed(&option.name, &["type", "default-database"]))
+            .cloned(),
+    );
+
+    for mut option in own.iter().cloned() {
+        let is_declared = ICEBERG.options().any(|declared| declared.name == option.name);
+        if !is_declared
+            && is_listed(&option.name, &["write.*", "read.*", "commit.*", "history.*", "gc.*"])
+        {
+            option.name = PROPERTIES.replace('*', &option.name);
+        }
+        options.push(option);
+    }
+    options
+}
+
 fn open(declared: Declaration<'_>) -> PlanResult<Box<dyn TableConnector>> {
     declared.check_options(&[])?;
     let Declaration { options, table, partitions, .. } = declared;
@@ -80,7 +108,7 @@ fn open(declared: Declaration<'_>) -> PlanResult<Box<dyn TableConnector>> {
         refuse!(at: option.position, "a table of 'iceberg' upserts if it has a PRIMARY KEY, and only then; change that or '{UPSERTS}'");
     }
 
-    let name = options.text(TABLE).unwrap_or(table.name.clone());
+    let name = options.text(TABLE).unwrap_or(declared.name.to_owned());
     let name = format!("{}.{name}", options.required(DATABASE)?.value);
     // Instants fit the timestamps of Iceberg with and without a zone.
     let columns = table.columns.iter().map(|column| types::for_parquet(column, &[])).collect();
@@ -131,7 +159,7 @@ struct Iceberg {
 impl TableConnector for Iceberg {
     fn abilities(&self, table: &Table) -> Abilities {
         let accepts = if table.key.is_empty() { Accepts::NewRows } else { Accepts::Upserts };
-        Abilities { accepts: Some(accepts), ..Abilities::default() }
+        Abilities { accepts: Some(accepts), commits: true, ..Abilities::default() }
     }
 
     fn write(

@@ -1,8 +1,9 @@
-//! Finds the columns of a file that a query names without `CREATE TABLE`.
+//! Finds the columns of a file or topic that a query names without `CREATE TABLE`.
 
 mod csv_columns;
 mod json_columns;
 mod parquet_columns;
+mod topic;
 mod values;
 
 pub use csv_columns::check_header;
@@ -43,6 +44,10 @@ impl Inferred {
 }
 
 pub fn table_of(path: &str) -> PlanResult<Table> {
+    if path.starts_with(topic::SCHEME) {
+        return topic::table_of(path);
+    }
+
     let lower = path.to_lowercase();
     let plain = [".gz", ".zst", ".bz2", ".xz"]
         .iter()
@@ -86,14 +91,7 @@ fn first_records<S: Source<Item: IntoChange>>(
     let table = Table::of(path, Fields::empty(), BlackHole);
     let rows = collect(count, |env, stop| {
         // Bad records are left to the job itself, which knows what to do with them.
-        let reading = Reading {
-            env,
-            table: &table,
-            columns: &[],
-            on_error: OnError::Skip,
-            stop,
-            is_awaited: false,
-        };
+        let reading = Reading::new(env, &table, &[], OnError::Skip, stop);
         Ok(reading.with(Layout::whole(&[], &Rules::default()), source))
     })?;
     Ok(rows.iter().map(|row| row[0].text().to_owned()).collect())

@@ -1,27 +1,29 @@
 //! The connectors `kafka` and `upsert-kafka`.
 
+mod envelopes;
+pub mod logins;
+mod rows;
+mod sink;
+
 use super::connector::{
     Abilities, Declaration, Listed, OUTAGE_OPTIONS, OUTAGE_TIMEOUT, Reads, TableConnector, Writing,
 };
 use super::declared::declare_options;
 use super::format::{Format, Kind};
 use super::messages::Codec;
-use super::source::{IntoChange, Matching, Reading, fill_from_key};
+use super::source::{IntoChange, Matching, Reading, keep_read_fields};
 use super::{Accepts, Metadata, Rows, Table};
 use crate::options::{Options, Setting};
 use crate::problem::{PlanResult, refuse};
 use crate::row::layout::{KeyRow, Layout, Notation, Rules, TableRow};
-use crate::row::{Row, RowChange, Value, text, types};
-use std::num::NonZeroU32;
-use tidegate::operator::Clock;
+use crate::row::types;
+use arrow::datatypes::{Field, Fields};
+use envelopes::Envelopes;
+use rows::Messages;
 use tidegate::prelude::*;
 use tidegate::stream::SinkHandle;
-use tidegate_connectors::format::{Decoded, Decoder, FormatContext, Message};
-use tidegate_connectors::kafka::sink::KafkaSinkBuilder;
 use tidegate_connectors::kafka::source::{KafkaSourceBuilder, ValueOnly};
-use tidegate_connectors::kafka::{
-    ConsumerRecord, DeliveryGuarantee, Deserializer, StartingOffsets,
-};
+use tidegate_connectors::kafka::{Deserializer, StartingOffsets};
 
 declare_options! { OPTIONS:
     /// The topic. A table that is read may have several, with `;` between them.
@@ -40,16 +42,22 @@ declare_options! { OPTIONS:
     KEY_FORMAT = "key.format": Text;
     /// The columns in the key, with `;` between them. `upsert-kafka` takes the primary key.
     KEY_FIELDS = "key.fields": Text;
+    /// The start of the names of those columns, which the fields of the key lack.
+    KEY_PREFIX = "key.fields-prefix": Text;
     /// `EXCEPT_KEY` leaves the columns of the key out of the value.
     VALUE_FIELDS = "value.fields-include": Text or "ALL";
-    /// `earliest-offset`, `latest-offset`, `timestamp` or `group-offsets`. The default is the last with `properties.group.id`, and otherwise the first. `upsert-kafka` always reads from the start.
+    /// `earliest-offset`, `latest-offset`, `timestamp`, `specific-offsets` or `group-offsets`. The default is the last with `properties.group.id`, and otherwise the first. `upsert-kafka` always reads from the start.
     START_MODE = "scan.startup.mode": Text;
     /// The start for the mode `timestamp`, in milliseconds since 1970.
     START_TIME = "scan.startup.timestamp-millis": Number;
+    /// The start for the mode `specific-offsets`, such as `partition:0,offset:42;partition:1,offset:7`. Other partitions start at their oldest record.
+    START_OFFSETS = "scan.startup.specific-offsets": Text;
     /// With `latest-offset`, the table ends at the offsets that it finds at its start.
     BOUNDED_MODE = "scan.bounded.mode": Text or "unbounded";
     /// Looks for new partitions this often; `0` means never.
     DISCOVERY_INTERVAL = "scan.topic-partition-discovery.interval": Time;
+    /// `default` chooses the partition by the key, `round-robin` does the same, as it spreads messages without a key, and `fixed` writes everything to partition 0.
+    PARTITIONER = "sink.partitioner": Text or "default";
     /// `at-least-once`, `exactly-once` or `none`.
     GUARANTEE = "sink.delivery-guarantee": Text or "at-least-once";
     /// The start of the transactional ids, which `exactly-once` needs. Each table has its own.
@@ -204,42 +212,26 @@ impl Kafka {
             .filter_map(|option| Some((option.name.strip_prefix("properties.")?, option)))
     }
 
-    fn configured(&self, mut sink: KafkaSinkBuilder<Outgoing>) -> PlanResult<KafkaSink<Outgoing>> {
-        for option in &self.options.0 {
-            sink = match option.name.as_str() {
-                ALLOW_REEMIT => sink.allow_reemit(option.flag()?),
-                OUTAGE_TIMEOUT => sink.outage_timeout(option.duration()?),
-                SPILL_DIR => sink.spill_dir(&option.value),
-                TRANSACTION_SIZE => sink.max_epoch_bytes(option.bytes()?),
-                UNACKNOWLEDGED => sink.max_unacknowledged(option.number::<NonZeroU32>()?.get()),
-                _ => sink,
-            };
-        }
-        for (name, option) in self.properties() {
-            sink = match name {
-                "bootstrap.servers" => sink.bootstrap_servers(&option.value),
-                "transaction.timeout.ms" => sink.transaction_timeout(option.duration()?),
-                "group.id" | "auto.offset.reset" | "isolation.level" | "max.poll.records" => sink,
-                _ => sink.property(name, &option.value),
-            };
-        }
+    /// Returns the format of keys, for rows of `width` values in which each column has a place.
+    fn key_codec(
+        &self,
+        table: &Table,
+        width: usize,
+        place_of: impl Fn(usize) -> Option<usize>,
+    ) -> PlanResult<Option<Codec>> {
+        let Some((format, columns)) = &self.key else { return Ok(None) };
+        let in_key = |column: &Field| column.clone().with_name(self.name_in_key(column.name()));
+        let fields: Fields = table.fields(columns).iter().map(|column| in_key(column)).collect();
 
-        let guarantees = [
-            ("at-least-once", DeliveryGuarantee::AtLeastOnce),
-            ("exactly-once", DeliveryGuarantee::ExactlyOnce),
-            ("none", DeliveryGuarantee::None),
-        ];
-        sink = match self
-            .options
-            .read(GUARANTEE, |option| option.choice(&guarantees))?
-            .unwrap_or_default()
-        {
-            DeliveryGuarantee::ExactlyOnce => {
-                sink.exactly_once(&self.options.required(ID_PREFIX)?.value)
-            }
-            other => sink.delivery_guarantee(other),
-        };
-        Ok(sink.build().map_err(Error::from)?)
+        let mut placed: Vec<_> =
+            fields.iter().cloned().zip(columns.iter().map(|column| place_of(*column))).collect();
+        keep_read_fields(&mut placed);
+        Codec::new(format, &fields, Layout::new(&placed, width, &format.rules)).map(Some)
+    }
+
+    fn name_in_key(&self, column: &str) -> String {
+        let prefix = self.options.text(KEY_PREFIX).unwrap_or_default();
+        column.strip_prefix(&prefix).unwrap_or(column).to_owned()
     }
 
     fn read_debezium(&self, reading: &Reading<'_>) -> PlanResult<Rows> {
@@ -266,6 +258,18 @@ impl Kafka {
             declared_times: table.declared_times.clone(),
             ..self.value.rules.clone()
         };
+        if table.key.is_empty()
+            || table.metadata.iter().any(|metadata| metadata.content != Metadata::Time)
+        {
+            if rules.has_key_apart {
+                refuse!(
+                    "with METADATA or without a PRIMARY KEY, changes take no column from the key of a message; remove '{VALUE_FIELDS}'"
+                );
+            }
+            let envelopes = Envelopes::new(&self.value, rules, reading)?;
+            let layout = envelopes.value.0.layout;
+            return self.source(KafkaSource::deserializer(envelopes), layout, reading);
+        }
         let layout = reading.layout(&table.physical(), &rules, Matching::ByName);
 
         match self.value.kind {
@@ -305,7 +309,7 @@ impl Kafka {
             source = match name {
                 "bootstrap.servers" => source.bootstrap_servers(&option.value),
                 "group.id" => source.group_id(&option.value),
-                "transaction.timeout.ms" => source,
+                "transaction.timeout.ms" | "allow.auto.create.topics" => source,
                 "max.poll.records" => source.max_poll_records(option.number()?),
                 _ => source.property(name, &option.value),
             };
@@ -318,14 +322,20 @@ impl TableConnector for Kafka {
     fn abilities(&self, table: &Table) -> Abilities {
         let is_debezium = self.value.kind.is_debezium();
         Abilities {
-            reads: Some(if self.is_upsert || is_debezium {
+            reads: Some(if is_debezium && table.key.is_empty() {
+                Reads::Versions
+            } else if self.is_upsert || is_debezium {
                 Reads::Changes
             } else {
                 Reads::NewRows
             }),
             is_endless: !self.is_bounded,
-            has_message_metadata: !is_debezium,
-            allows_lookups: false,
+            has_message_metadata: true,
+            has_envelopes: is_debezium,
+            commits: self
+                .options
+                .text(GUARANTEE)
+                .is_some_and(|guarantee| guarantee.eq_ignore_ascii_case("exactly-once")),
             accepts: match self.value.kind {
                 _ if self.is_upsert => Some(Accepts::Upserts),
                 Kind::DebeziumJson if table.key.is_empty() => Some(Accepts::Changes),
@@ -333,6 +343,7 @@ impl TableConnector for Kafka {
                 Kind::DebeziumAvro => None,
                 _ => Some(Accepts::NewRows),
             },
+            ..Abilities::default()
         }
     }
 
@@ -341,22 +352,19 @@ impl TableConnector for Kafka {
             return self.read_debezium(reading);
         }
 
-        let codec = |format: &Format, columns: &[usize]| {
-            Codec::new(
-                format,
-                &reading.table.fields(columns),
-                reading.layout(columns, &format.rules, Matching::ByName),
-            )
-        };
-        let value = codec(&self.value, &self.value_columns)?;
-        let layout = value.layout;
+        let layout = reading.layout(&self.value_columns, &self.value.rules, Matching::ByName);
+        let value = Codec::new(&self.value, &reading.table.fields(&self.value_columns), layout)?;
+        let key_columns =
+            reading.key_columns().into_iter().map(|(place, name)| (place, self.name_in_key(&name)));
         let has_named_key = self
             .key
             .as_ref()
             .is_some_and(|(format, _)| !matches!(format.kind, Kind::Csv | Kind::Avro | Kind::Raw));
         let messages = Messages {
             value: ValueOnly(value),
-            key: self.key.as_ref().map(|(format, columns)| codec(format, columns)).transpose()?,
+            key: self.key_codec(reading.table, reading.columns.len(), |column| {
+                reading.index_of(column)
+            })?,
             metadata: reading
                 .table
                 .metadata
@@ -364,48 +372,13 @@ impl TableConnector for Kafka {
                 .filter_map(|column| Some((reading.index_of(column.column)?, column.content)))
                 .collect(),
             is_upsert: self.is_upsert,
-            key_columns: if has_named_key { reading.key_columns() } else { Vec::new() },
+            key_columns: if has_named_key { key_columns.collect() } else { Vec::new() },
         };
         self.source(KafkaSource::deserializer(messages), layout, reading)
     }
 
-    fn write(&self, Writing { table, rows, skipped, .. }: Writing<'_>) -> PlanResult<SinkHandle> {
-        for format in self.key.iter().map(|(format, _)| format).chain([&self.value]) {
-            format.check_writable(&[])?;
-        }
-
-        let (layout, rows) = match self.value.kind {
-            Kind::DebeziumJson => table.envelopes(rows, &self.value, skipped),
-            _ => (table.written_layout(&self.value_columns, skipped, &self.value.rules), rows),
-        };
-        let value = Codec::new(&self.value, &table.fields(&self.value_columns), layout)?;
-        let is_null = value.is_null();
-        let mut sink = KafkaSink::encoder(value)
-            .topic(&self.options.required(TOPIC)?.value)
-            .tombstone_if(move |message: &Outgoing| message.is_deletion || is_null(&message.row));
-
-        if let Some((format, columns)) = &self.key {
-            let layout = table.written_layout(columns, skipped, &format.rules);
-            let key = Codec::new(format, &table.fields(columns), layout)?;
-            let is_null = key.is_null();
-            sink = sink.optional_encoded_key(key, move |message: &Outgoing| {
-                (!is_null(&message.row)).then(|| message.clone())
-            });
-        }
-
-        // With the event time of old data, the topic's retention would remove a message at once.
-        let time = table.metadata.iter().find_map(|metadata| table.written_index(metadata.column));
-        sink =
-            sink.timestamp(move |message| match time.map(|index| &message.row[skipped + index]) {
-                Some(Value::Time(millis)) => *millis,
-                _ => Clock::System.now().0,
-            });
-
-        let messages = rows.map(|change| Outgoing {
-            is_deletion: change.after.is_none(),
-            row: change.after.or(change.before).unwrap_or_default(),
-        });
-        Ok(messages.hidden().sink("sink", self.configured(sink)?))
+    fn write(&self, writing: Writing<'_>) -> PlanResult<SinkHandle> {
+        self.sink(writing)
     }
 }
 
@@ -417,6 +390,7 @@ fn start(options: &Options) -> PlanResult<StartingOffsets> {
         ("latest-offset", Some(Latest)),
         ("group-offsets", Some(Group)),
         ("timestamp", None),
+        ("specific-offsets", None),
     ];
     let Some(mode) = options.get(START_MODE) else {
         return Ok(if options.get("properties.group.id").is_some() { Group } else { Earliest });
@@ -424,102 +398,26 @@ fn start(options: &Options) -> PlanResult<StartingOffsets> {
     if let Some(start) = mode.choice(&modes)? {
         return Ok(start);
     }
+    if !mode.value.eq_ignore_ascii_case("timestamp") {
+        return specific_offsets(options);
+    }
 
     let option = options.required(START_TIME)?;
     let millis = option.value.parse().map_err(|_| option.invalid("milliseconds since 1970"))?;
     Ok(StartingOffsets::Timestamp(Timestamp(millis)))
 }
 
-/// A row on its way into a topic.
-#[derive(Clone)]
-struct Outgoing {
-    row: Row,
-    is_deletion: bool,
-}
+fn specific_offsets(options: &Options) -> PlanResult<StartingOffsets> {
+    let topic = &options.required(TOPIC)?.value;
+    let option = options.required(START_OFFSETS)?;
+    let parse = |pair: &str| {
+        let (partition, offset) = pair.trim().strip_prefix("partition:")?.split_once(",offset:")?;
+        Some(((topic.clone(), partition.parse().ok()?), offset.parse().ok()?))
+    };
 
-impl AsRef<Row> for Outgoing {
-    fn as_ref(&self) -> &Row {
-        &self.row
-    }
-}
-
-/// Reads a row from the key, the value and the place of a message.
-#[derive(Clone)]
-struct Messages {
-    value: ValueOnly<Codec>,
-    key: Option<Codec>,
-    metadata: Vec<(usize, Metadata)>,
-    is_upsert: bool,
-    /// The columns of the primary key, each with its place in a row. Empty if the format of keys has no names.
-    key_columns: Vec<(usize, String)>,
-}
-
-impl Messages {
-    /// Returns the change for a tombstone. Without its whole key, it would delete nothing.
-    fn deletion(&self, key: Row, record: &ConsumerRecord<'_>) -> Decoded<RowChange> {
-        let found = || String::from_utf8_lossy(record.key().unwrap_or_default());
-        let is_lacking = |(index, name): &&(usize, String)| {
-            let is_field = |after: &str| after.trim_start().starts_with(':');
-            key[*index].is_null() && !found().split(&format!("\"{name}\"")).skip(1).any(is_field)
-        };
-        let Some((_, lacking)) = self.key_columns.iter().find(is_lacking) else {
-            return Decoded::Record(RowChange::delete(key));
-        };
-
-        Decoded::Invalid(format!(
-            "the key {:.200} of this deletion lacks '{lacking}' of the PRIMARY KEY; declare the key that the messages have",
-            text::printable(&found())
-        ))
-    }
-
-    fn complete(&self, mut row: Row, key: Row, record: &ConsumerRecord<'_>) -> RowChange {
-        fill_from_key(&mut row, key);
-
-        for (index, content) in &self.metadata {
-            row[*index] = match content {
-                Metadata::Topic => record.topic().into(),
-                Metadata::Partition => Value::Int(record.partition().into()),
-                Metadata::Offset => Value::Int(record.offset()),
-                Metadata::Time => continue,
-            };
-        }
-        RowChange::insert(row)
-    }
-}
-
-impl Deserializer for Messages {
-    type Item = RowChange;
-
-    fn deserialize(&self, _: &ConsumerRecord<'_>) -> Result<RowChange, String> {
-        Err("the source calls decode_record instead".to_owned())
-    }
-
-    fn check_format(&self) -> Result {
-        self.key.iter().try_for_each(Codec::check)?;
-        self.value.check_format()
-    }
-
-    fn open_reader(&mut self, subtask: &OpenContext<'_>) -> Result {
-        let mut place = FormatContext::default();
-        place.is_key = true;
-        self.key.iter_mut().try_for_each(|key| key.open(&place, subtask))?;
-        self.value.open_reader(subtask)
-    }
-
-    fn decode_record(&mut self, record: &ConsumerRecord<'_>) -> Decoded<RowChange> {
-        let key = match (&mut self.key, record.key()) {
-            (Some(codec), Some(bytes)) => codec.decode(&Message::new(bytes)),
-            _ if self.is_upsert => Decoded::Invalid("the key is null".to_owned()),
-            _ => Decoded::Record(Row::default()),
-        };
-
-        key.and_then(|key| match record.value() {
-            None if self.is_upsert => self.deletion(key, record),
-            None if self.value.0.is_raw() => {
-                Decoded::Record(self.complete(self.value.0.layout.nulls(), key, record))
-            }
-            None => Decoded::Skip,
-            Some(_) => self.value.decode_record(record).map(|row| self.complete(row, key, record)),
-        })
-    }
+    let offsets: Option<_> = option.value.split_terminator(';').map(parse).collect();
+    let offsets = offsets.filter(|_| !topic.contains(';'));
+    offsets.map(StartingOffsets::Explicit).ok_or_else(|| {
+        option.invalid("offsets in one topic, such as 'partition:0,offset:42;partition:1,offset:7'")
+    })
 }

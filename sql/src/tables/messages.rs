@@ -2,6 +2,7 @@
 
 use super::avro_schema::{self, ReadWith};
 use super::format::{Format, Kind};
+use super::raw::RawNumber;
 use crate::problem::{PlanResult, refuse};
 use crate::row::Row;
 use crate::row::layout::{Layout, TableRow};
@@ -11,7 +12,7 @@ use serde::de::value::{self, MapDeserializer};
 use tidegate::prelude::*;
 use tidegate_connectors::format::{
     Avro, ConnectJson, CsvRow, Decoded, Decoder, Described, Encoder, FormatContext, JsonSchema,
-    Message, MessagePack, Protobuf,
+    Message, MessagePack, Protobuf, Subject,
 };
 
 /// Reads and writes one part of messages.
@@ -25,6 +26,7 @@ pub struct Codec {
 #[derive(Clone)]
 enum Inner {
     Raw,
+    RawNumber(RawNumber),
     Json(ConnectJson<TableRow>),
     Csv(Box<CsvRow<TableRow>>),
     Avro(Box<Avro<TableRow>>),
@@ -52,13 +54,9 @@ impl Codec {
     pub fn new(format: &Format, columns: &Fields, layout: &'static Layout) -> PlanResult<Self> {
         let avro_schema =
             |read_with| format.text("schema").unwrap_or(avro_schema::of(columns, read_with));
+        let subject = format.text("subject").map_or(Subject::Topic, Subject::Named);
         let inner = match format.kind {
-            Kind::Raw if matches!(&columns[..], [only] if matches!(only.data_type(), DataType::Utf8 | DataType::Binary)) => {
-                Inner::Raw
-            }
-            Kind::Raw => {
-                refuse!("the format 'raw' needs a single column of the type STRING or BYTES")
-            }
+            Kind::Raw => raw(format, columns)?,
             Kind::Csv => {
                 let mut rows = CsvRow::new(columns.iter().map(|column| column.name()))
                     .delimiter(format.delimiter.unwrap_or(b','));
@@ -70,14 +68,15 @@ impl Codec {
             Kind::Avro => {
                 Inner::Avro(Avro::plain(&avro_schema(ReadWith::OwnSchema)).skip_type_check().into())
             }
-            Kind::RegistryAvro => Inner::Avro(
+            Kind::RegistryAvro | Kind::DebeziumAvro => Inner::Avro(
                 Avro::new(&format.registry()?)
+                    .subject(subject)
                     .register(avro_schema(ReadWith::WritersSchema))
                     .skip_type_check()
                     .into(),
             ),
             Kind::RegistryJson => {
-                let json = JsonSchema::new(&format.registry()?).skip_type_check();
+                let json = JsonSchema::new(&format.registry()?).subject(subject).skip_type_check();
                 Inner::JsonSchema(
                     format.text("schema").into_iter().fold(json, JsonSchema::register).into(),
                 )
@@ -90,7 +89,7 @@ impl Codec {
     }
 
     pub fn is_raw(&self) -> bool {
-        matches!(self.inner, Inner::Raw)
+        matches!(self.inner, Inner::Raw | Inner::RawNumber(_))
     }
 
     /// Returns a function that tells for a row whether this part of its message is null.
@@ -98,6 +97,24 @@ impl Codec {
         let is_raw = self.is_raw();
         let layout = self.layout;
         move |row| is_raw && layout.first(row).is_null()
+    }
+}
+
+fn raw(format: &Format, columns: &Fields) -> PlanResult<Inner> {
+    let is_little_endian = format.read("endianness", |option| {
+        option.choice(&[("big-endian", false), ("little-endian", true)])
+    })?;
+    match &columns[..] {
+        [only] if matches!(only.data_type(), DataType::Utf8 | DataType::Binary) => Ok(Inner::Raw),
+        [only]
+            if let Some(number) =
+                RawNumber::of(only.data_type(), is_little_endian == Some(true)) =>
+        {
+            Ok(Inner::RawNumber(number))
+        }
+        _ => refuse!(
+            "the format 'raw' needs a single column of the type STRING or BYTES, or an integer, a float or a BOOLEAN"
+        ),
     }
 }
 
@@ -128,6 +145,7 @@ impl Decoder for Codec {
             dispatch! { &mut self.inner, format => format.decode(message),
                 Inner::Json(json) => json.decode(message),
                 Inner::Raw => read_raw(layout, message.bytes()).into(),
+                Inner::RawNumber(number) => number.read(message.bytes()).map(|value| layout.row(layout.with_first(value))).into(),
             }
         });
         decoded.map(|row| row.values)
@@ -154,6 +172,10 @@ impl<T: AsRef<Row>> Encoder<T> for Codec {
         let row = self.layout.row(values.as_ref().clone());
         dispatch! { &mut self.inner, format => format.encode(&row, out),
             Inner::Json(_) => serde_json::to_writer(out, &row).map_err(|error| error.to_string()),
+            Inner::RawNumber(number) => {
+                number.write(self.layout.first(&row.values), out);
+                Ok(())
+            },
             Inner::Raw => {
                 out.extend_from_slice(self.layout.first(&row.values).bytes());
                 Ok(())

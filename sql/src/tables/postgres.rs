@@ -34,6 +34,15 @@ declare_options! { OPTIONS:
     PASSWORD = "password": Secret;
 }
 
+declare_options! { SCAN_OPTIONS:
+    /// A query that reads the table once gets only the rows in which this column is between the next two options.
+    RANGE_COLUMN = "scan.partition.column": Text;
+    /// The least such value.
+    RANGE_START = "scan.partition.lower-bound": Number;
+    /// The greatest such value.
+    RANGE_END = "scan.partition.upper-bound": Number;
+}
+
 declare_options! { LOG_OPTIONS:
     /// The server, instead of `url`.
     HOST = "hostname": Text;
@@ -43,7 +52,7 @@ declare_options! { LOG_OPTIONS:
     DATABASE = "database-name": Text;
     /// The schema of the table.
     SCHEMA = "schema-name": Text;
-    /// The replication slot. Each table needs its own.
+    /// The replication slot. Each table of each job needs its own. By default, it is `tidegate_` and the name of the table in the script.
     SLOT = "slot.name": Text;
     /// The publication with the table. By default, it has the name of the slot.
     PUBLICATION = "publication.name": Text;
@@ -57,20 +66,22 @@ declare_options! { LOG_OPTIONS:
 
 pub const JDBC: Listed = Listed {
     name: "jdbc",
-    options: &[OPTIONS, MIRROR_OPTIONS, OUTAGE_OPTIONS, LOOKUP_OPTIONS],
+    options: &[OPTIONS, SCAN_OPTIONS, MIRROR_OPTIONS, OUTAGE_OPTIONS, LOOKUP_OPTIONS],
     open: &|declared| Ok(Box::new(Postgres::of_jdbc(declared)?)),
 };
 
 pub const POSTGRES_CDC: Listed = Listed {
     name: "postgres-cdc",
     options: &[OPTIONS, LOG_OPTIONS, OUTAGE_OPTIONS],
-    open: &|declared| Ok(Box::new(Postgres::of_log(&declared)?)),
+    open: &|declared| Ok(Box::new(Postgres::of_log(declared)?)),
 };
 
 /// A table in a database.
 pub struct Postgres {
     pub url: String,
     pub table: String,
+    /// The condition for the rows that are read once.
+    range: String,
     /// The replication slot, if it is followed.
     slot: Option<String>,
     publication: Option<String>,
@@ -89,6 +100,7 @@ impl Postgres {
         Ok(Postgres {
             url: with_login(url(options)?, options),
             table: options.required(TABLE)?.value.clone(),
+            range: range(options)?,
             slot: None,
             publication: None,
             restarts_snapshot: false,
@@ -100,7 +112,7 @@ impl Postgres {
         })
     }
 
-    fn of_log(declared: &Declaration<'_>) -> PlanResult<Self> {
+    fn of_log(mut declared: Declaration<'_>) -> PlanResult<Self> {
         declared.check_options(&[])?;
         let options = declared.options;
         let url = match options.text(HOST) {
@@ -118,7 +130,8 @@ impl Postgres {
         Ok(Postgres {
             url: with_login(url, options),
             table: schema + &options.required(TABLE)?.value,
-            slot: Some(options.required(SLOT)?.value.clone()),
+            range: String::new(),
+            slot: Some(options.text(SLOT).unwrap_or_else(|| default_slot(&mut declared))),
             publication: options.text(PUBLICATION),
             restarts_snapshot: options.required(RESTART_SNAPSHOT)?.flag()?,
             request: options.required(READ_AGAIN)?.number()?,
@@ -157,12 +170,14 @@ impl TableConnector for Postgres {
             return Abilities {
                 reads: Some(Reads::Changes),
                 is_endless: true,
+                consumes: true,
                 ..Abilities::default()
             };
         }
         Abilities {
             reads: Some(Reads::NewRows),
             allows_lookups: true,
+            commits: true,
             accepts: Some(if table.key.is_empty() { Accepts::NewRows } else { Accepts::Upserts }),
             ..Abilities::default()
         }
@@ -174,7 +189,7 @@ impl TableConnector for Postgres {
             let scan = Scan {
                 url: self.url.clone(),
                 table: self.table.clone(),
-                query: self.query(&columns, "true"),
+                query: self.query(&columns, &self.range),
                 timeout: self.outage_timeout,
             };
             return Ok(reading.with(json_layout(&columns), scan));
@@ -231,6 +246,25 @@ pub fn json_layout(columns: &Fields) -> &'static Layout {
 
 pub fn quoted(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
+}
+
+fn range(options: &Options) -> PlanResult<String> {
+    if [RANGE_COLUMN, RANGE_START, RANGE_END].iter().all(|name| options.get(name).is_none()) {
+        return Ok("true".to_owned());
+    }
+    let start: i64 = options.required(RANGE_START)?.number()?;
+    let end: i64 = options.required(RANGE_END)?.number()?;
+    Ok(format!("{} BETWEEN {start} AND {end}", quoted(&options.required(RANGE_COLUMN)?.value)))
+}
+
+fn default_slot(declared: &mut Declaration<'_>) -> String {
+    let table = &declared.table.name;
+    let slot = format!(
+        "tidegate_{:.54}",
+        table.to_lowercase().replace(|character: char| !character.is_ascii_alphanumeric(), "_")
+    );
+    declared.warnings.push(format!("'{table}' uses the replication slot {slot}; set '{SLOT}' if another job reads this table too"));
+    slot
 }
 
 fn url(options: &Options) -> PlanResult<String> {

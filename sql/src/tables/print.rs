@@ -32,7 +32,7 @@ pub const BLACKHOLE: Listed = Listed {
     },
 };
 
-struct Printed {
+pub struct Printed {
     prefix: String,
 }
 
@@ -42,7 +42,7 @@ impl TableConnector for Printed {
     }
 
     fn write(&self, Writing { table, rows, .. }: Writing<'_>) -> PlanResult<SinkHandle> {
-        let columns = table.columns.clone();
+        let columns = table.query_columns.clone();
         let prefix = self.prefix.clone();
         let lines = rows.flat_map(move |change| {
             let show = |row| {

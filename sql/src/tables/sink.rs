@@ -16,13 +16,13 @@ impl Table {
         (0..self.columns.len()).filter(|column| !is_virtual(*column)).collect()
     }
 
-    pub(super) fn fields(&self, columns: &[usize]) -> Fields {
+    pub fn fields(&self, columns: &[usize]) -> Fields {
         columns.iter().map(|column| self.columns[*column].clone()).collect()
     }
 
     /// Returns the columns for which an `INSERT` has values.
     pub fn written_columns(&self) -> Fields {
-        self.fields(&self.written())
+        self.written().into_iter().map(|column| self.query_columns[column].clone()).collect()
     }
 
     /// Returns the places of the primary key among those.

@@ -3,6 +3,7 @@
 use super::{Metadata, Rows, Table};
 use crate::problem::PlanResult;
 use crate::row::layout::{KeyRow, Layout, Rules, TableRow};
+use crate::row::zones::{self, LocalZone};
 use crate::row::{Origin, Row, RowChange, Value};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -36,6 +37,8 @@ pub struct Reading<'a> {
     pub stop: Stop,
     /// The source emits an [empty change](RowChange::is_empty) once it has caught up.
     pub is_awaited: bool,
+    /// The source saves these beside its own.
+    pub parameters: StateParameters,
 }
 
 /// The way in which the fields of a record find their columns.
@@ -45,7 +48,25 @@ pub(super) enum Matching {
     ByPosition,
 }
 
-impl Reading<'_> {
+impl<'a> Reading<'a> {
+    pub fn new(
+        env: &'a StreamEnv,
+        table: &'a Table,
+        columns: &'a [usize],
+        on_error: OnError,
+        stop: Stop,
+    ) -> Self {
+        Reading {
+            env,
+            table,
+            columns,
+            on_error,
+            stop,
+            is_awaited: false,
+            parameters: StateParameters::default(),
+        }
+    }
+
     pub fn start(&self) -> PlanResult<Rows> {
         self.table.connector.read(self)
     }
@@ -74,11 +95,8 @@ impl Reading<'_> {
             .iter()
             .map(|column| (self.table.columns[*column].clone(), self.index_of(*column)))
             .collect();
-        if matching == Matching::ByName && fields.iter().any(|(_, index)| index.is_some()) {
-            fields.retain(|(_, index)| index.is_some());
-        } else if matching == Matching::ByName {
-            // `count(*)` reads no column, but formats expect one.
-            fields.truncate(1);
+        if matching == Matching::ByName {
+            keep_read_fields(&mut fields);
         }
         Layout::new(&fields, self.columns.len(), rules)
     }
@@ -90,7 +108,9 @@ impl Reading<'_> {
     ) -> Rows {
         let times =
             self.table.metadata.iter().filter(|metadata| metadata.content == Metadata::Time);
-        let times = times.filter_map(|metadata| self.index_of(metadata.column)).collect();
+        let times = times
+            .filter_map(|metadata| Some((self.index_of(metadata.column)?, metadata.zone)))
+            .collect();
 
         let source = TableSource {
             inner,
@@ -99,8 +119,19 @@ impl Reading<'_> {
             stop: self.stop.clone(),
             is_awaited: self.is_awaited,
             key: self.table.key_names().join(", "),
+            parameters: self.parameters.clone(),
         };
         self.env.source(&self.table.name, source).boxed()
+    }
+}
+
+/// Removes the fields that have no place in the rows.
+pub(super) fn keep_read_fields<T>(fields: &mut Vec<(T, Option<usize>)>) {
+    if fields.iter().any(|(_, index)| index.is_some()) {
+        fields.retain(|(_, index)| index.is_some());
+    } else {
+        // `count(*)` reads no column, but formats expect one.
+        fields.truncate(1);
     }
 }
 
@@ -140,6 +171,12 @@ impl IntoChange for RowChange {
     }
 }
 
+impl IntoChange for Result<RowChange> {
+    fn into_change(self) -> Result<RowChange> {
+        self
+    }
+}
+
 impl IntoChange for TableRow {
     fn into_change(self) -> Result<RowChange> {
         Ok(RowChange::insert(self.values))
@@ -176,11 +213,12 @@ struct TableSource<S> {
     inner: S,
     layout: &'static Layout,
     /// The places in a row that get the time of its record.
-    times: Vec<usize>,
+    times: Vec<(usize, LocalZone)>,
     stop: Stop,
     is_awaited: bool,
     /// The columns of the declared primary key.
     key: String,
+    parameters: StateParameters,
 }
 
 /// Defines methods that call the same ones of `inner`, with the layout in force.
@@ -216,10 +254,13 @@ impl<S: Source<Item: IntoChange>> Source for TableSource<S> {
         })
     }
 
+    fn state_parameters(&self) -> StateParameters {
+        self.layout.during(|| self.inner.state_parameters()).and(self.parameters.clone())
+    }
+
     delegate! { &Self:
         check() -> Result;
         begin() -> Result<Vec<u8>>;
-        state_parameters() -> StateParameters;
         check_splits(splits: &[Vec<u8>], may_drop: bool) -> Result;
         local_only() -> Option<&'static str>;
         allows_trial() -> bool;
@@ -298,7 +339,7 @@ impl<R: SourceReader<Item: IntoChange>> SourceReader for TableReader<R> {
 
 /// The values that a row gets from the place at which it was read.
 struct Labels {
-    times: Vec<usize>,
+    times: Vec<(usize, LocalZone)>,
     origin: RecordOrigin,
     input_number: u64,
     input: Arc<KeptOrigin>,
@@ -316,7 +357,9 @@ impl Labels {
 
         if let Some(row) = &mut change.after {
             // The rows of a database's first snapshot have no time. In Flink, they have that of 1970.
-            self.times.iter().for_each(|index| row[*index] = Value::Time(at.0.max(0)));
+            self.times.iter().for_each(|(index, zone)| {
+                row[*index] = zones::to_local(&Value::Time(at.0.max(0)), *zone)
+            });
         }
     }
 }

@@ -4,7 +4,7 @@ use super::{Fields, debezium_times, exact};
 use crate::row::cast::cast;
 use crate::row::layout::{Column, Exactness, Notation, Rules, Typing, is_null_word};
 use crate::row::time::{self, DAY_MICROS};
-use crate::row::{Value, ValueResult, text, types};
+use crate::row::{Value, ValueResult, maps, text, types};
 use arrow::datatypes::DataType;
 use serde::Deserialize;
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
@@ -123,10 +123,37 @@ impl Cell<'_> {
         }
     }
 
+    fn of_entries<'de, A: MapAccess<'de>>(
+        self,
+        [keys, values]: &[Column; 2],
+        mut entries: A,
+    ) -> Result<Value, A::Error> {
+        let mut pairs = Vec::new();
+        while let Some(key) = entries.next_key_seed(MapKey(Cell { column: keys, ..self }))? {
+            pairs.push((key, entries.next_value_seed(Cell { column: values, ..self })?));
+        }
+        Ok(maps::from_pairs(pairs))
+    }
+
     /// Keeps a record or list as JSON, if the column is text.
     fn of_nested<'de, D: Deserializer<'de>>(self, input: D) -> Result<Value, D::Error> {
         let json = serde_json::Value::deserialize(input)?;
         self.visit_str(&json.to_string())
+    }
+}
+
+/// Reads the key of a map, which most formats have as text whatever its type.
+struct MapKey<'a>(Cell<'a>);
+
+impl<'de> DeserializeSeed<'de> for MapKey<'_> {
+    type Value = Value;
+
+    fn deserialize<D: Deserializer<'de>>(self, input: D) -> Result<Value, D::Error> {
+        if self.0.column.data_type.is_temporal() {
+            input.deserialize_str(self.0)
+        } else {
+            input.deserialize_any(self.0)
+        }
     }
 }
 
@@ -157,6 +184,7 @@ impl<'de> Visitor<'de> for Cell<'_> {
             (DataType::Struct(_), Some(parts)) => {
                 input.deserialize_struct(STRUCT_NAME, parts.names, self)
             }
+            (map, Some(_)) if maps::is_map(map) => input.deserialize_map(self),
             (DataType::List(_), _) => input.deserialize_seq(self),
             // Otherwise a time in another file would arrive as its bare count, and a decimal as a rounded float.
             (number, _) if self.is_sampled() && number.is_numeric() => input.deserialize_str(self),
@@ -300,6 +328,7 @@ impl<'de> Visitor<'de> for Cell<'_> {
             (DataType::Struct(_), Some(parts)) => {
                 Ok(Value::list(Fields(parts).visit_map(fields)?.values))
             }
+            _ if let Some(parts) = self.column.of_map() => self.of_entries(parts, fields),
             _ => self.of_nested(MapAccessDeserializer::new(fields)),
         }
     }
@@ -309,7 +338,9 @@ impl<'de> Visitor<'de> for Cell<'_> {
         if self.column.data_type == DataType::Binary {
             return Ok(Vec::<u8>::deserialize(SeqAccessDeserializer::new(list))?[..].into());
         }
-        let (DataType::List(_), Some(parts)) = (&self.column.data_type, self.column.parts) else {
+        let (DataType::List(_), Some(parts)) =
+            (&self.column.data_type, self.column.parts.filter(|_| self.column.of_map().is_none()))
+        else {
             return self.of_nested(SeqAccessDeserializer::new(list));
         };
 

@@ -16,7 +16,30 @@ pub(super) fn infer(path: &str) -> PlanResult<Inferred> {
     let records = first_records(path, source, SAMPLE_ROWS)?;
     let parse =
         |record: &String| serde_json::from_str::<Vec<(String, Json)>>(record).unwrap_or_default();
-    let entries: Vec<(String, Json)> = records.iter().flat_map(parse).collect();
+    of_records(path, records.iter().map(parse).collect())
+}
+
+pub(super) fn of_messages<'a>(
+    url: &str,
+    messages: impl Iterator<Item = &'a str>,
+) -> PlanResult<Inferred> {
+    let entries_of = |message| {
+        let Entries(entries) = serde_json::from_str(message).ok()?;
+        // The table's format unwraps the envelope of Kafka Connect.
+        match &entries[..] {
+            [(schema, _), (payload, Json::Object(row))]
+                if schema == "schema" && payload == "payload" =>
+            {
+                Some(row.clone().into_iter().collect())
+            }
+            _ => Some(entries),
+        }
+    };
+    of_records(url, messages.filter_map(entries_of).collect())
+}
+
+fn of_records(path: &str, records: Vec<Vec<(String, Json)>>) -> PlanResult<Inferred> {
+    let entries = records.concat();
 
     let fields = entries.iter().map(|(name, value)| types::column(name, of_value(value)));
     let DataType::Struct(columns) = merge_fields(fields) else {

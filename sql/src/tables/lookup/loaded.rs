@@ -37,8 +37,7 @@ impl Loaded {
     fn read(&self) -> Result<Index> {
         let LookupTable { table, columns, program, keys, on_error } = &self.lookup;
         let rows = collect(MAX_ROWS + 1, |env, stop| {
-            Reading { env, table, columns, on_error: on_error.clone(), stop, is_awaited: false }
-                .start()
+            Reading::new(env, table, columns, on_error.clone(), stop).start()
         })?;
         if rows.len() > MAX_ROWS {
             return Err(Error::user(format_args!(

@@ -1,0 +1,60 @@
+"""The shell, in a terminal."""
+
+import os
+import pty
+import select
+import subprocess
+import unittest
+
+from engines import SQL, TIMEOUT_SECONDS, files, folder, saved, wait_until
+from test_scripts import OUT, T
+
+ENDLESS = "CREATE TABLE e (n INT) WITH ('connector' = 'datagen', 'rows-per-second' = '50', 'fields.n.min' = '77', 'fields.n.max' = '77');"
+
+
+class Shell(unittest.TestCase):
+    def start(self, *options: str) -> None:
+        self.terminal, other_end = pty.openpty()
+        self.unread = ""
+        command = ["setsid", "--ctty", SQL, "--progress=off", *options]
+        self.shell = subprocess.Popen(command, stdin=other_end, stdout=other_end, stderr=other_end, env=os.environ | {"TERM": "xterm"})
+
+        for end in (self.terminal, other_end):
+            self.addCleanup(os.close, end)
+        self.addCleanup(self.shell.wait)
+        self.addCleanup(self.shell.kill)
+        self.type("", "sql> ")
+
+    def type(self, keys: str, *awaited: str) -> None:
+        os.write(self.terminal, keys.encode())
+        for text in awaited:
+            while text not in self.unread:
+                self.assertTrue(select.select([self.terminal], [], [], TIMEOUT_SECONDS)[0], f"no '{text}' in {self.unread}")
+                self.unread += os.read(self.terminal, 1 << 16).decode(errors="replace")
+            self.unread = self.unread.partition(text)[2]
+
+    def paste(self, text: str, *awaited: str) -> None:
+        self.type(f"\x1b[200~{text}\x1b[201~\r", *awaited)
+
+    def test_declarations_outlast_errors_and_interrupted_queries(self) -> None:
+        self.start("-i", saved(T))
+        self.paste(f"-- It's a tutorial;\n{ENDLESS}\nSELECT sum(n) * 111\nFROM t;", "666", "sql> ")
+        self.type("SELECT n,\r", "...> ")
+        self.type("nn FROM e;\r", "error: line 2, column 1: unknown column 'nn'", "sql> ")
+
+        self.type("SELECT n * 1001 FROM e;\r", "77077")
+        self.type("\x03", "sql> ")
+        self.paste(f"{OUT} BEGIN STATEMENT SET; INSERT INTO o VALUES (5); INSERT INTO o VALUES (5); END;", "+I[5]", "+I[5]", "sql> ")
+        self.type("quit\r")
+        self.assertEqual(self.shell.wait(TIMEOUT_SECONDS), 0)
+
+    def test_an_endless_insert_runs_in_the_background(self) -> None:
+        output = folder()
+        self.start()
+        target = f"SET execution.checkpointing.interval = 100ms; CREATE TABLE f {files(output, 'csv')[:-1]}"
+        self.paste(f"{ENDLESS} {target} AS SELECT * FROM e;", "job 1 runs in the background", "sql> ")
+
+        wait_until(lambda: list(output.glob("part-*")))
+        self.paste("SELECT max(n) * 1001 FROM f; SHOW JOBS; STOP JOB 1; SHOW JOBS;", "77077", "is running", "has ended", "sql> ")
+        self.type("\x04")
+        self.assertEqual(self.shell.wait(TIMEOUT_SECONDS), 0)

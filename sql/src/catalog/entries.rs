@@ -1,0 +1,119 @@
+//! Adds, finds and forgets the tables and views of a script.
+
+use super::names::FullName;
+use super::{Catalog, CatalogTable, View};
+use crate::parse::{Object, TableDefinition};
+use crate::problem::{PlanResult, Problem, refuse};
+use std::sync::Arc;
+
+/// A name's meaning.
+#[derive(Clone)]
+pub struct Entry {
+    pub named: Named,
+    /// The statement that has created it.
+    pub declaration: Option<String>,
+}
+
+#[derive(Clone)]
+pub enum Named {
+    /// A table, with its definition unless it is a file or a program's.
+    Table(Arc<CatalogTable>, Option<Arc<TableDefinition>>),
+    View(Arc<View>),
+}
+
+impl Catalog {
+    pub fn has(&self, path: &[String]) -> bool {
+        self.entries.contains_key(&self.namespaces.resolve(path))
+    }
+
+    pub(super) fn insert(&mut self, path: &[String], entry: Entry) -> PlanResult {
+        let name = self.namespaces.resolve(path);
+        if self.has(path) {
+            refuse!(near: &name.table, "a table or view named '{name}' exists already; choose another name");
+        }
+        self.entries.insert(name, entry);
+        Ok(())
+    }
+
+    /// Adds a table that no statement declares.
+    pub fn add(&mut self, table: CatalogTable) -> PlanResult {
+        let path = [table.table.name.clone()];
+        self.insert(&path, Entry { named: Named::Table(Arc::new(table), None), declaration: None })
+    }
+
+    pub fn entry(&self, path: &[String]) -> PlanResult<&Entry> {
+        let name = self.namespaces.resolve(path);
+        if let Some(entry) = self.entries.get(&name) {
+            return Ok(entry);
+        }
+
+        let written = path.join(".");
+        let advice = if self.namespaces.foreign_type(&name.database[0]).is_some() {
+            "a catalog knows only the tables of this script, so declare it with CREATE TABLE"
+                .to_owned()
+        } else if self.namespaces.check(&name.database).is_err() {
+            format!(
+                "there is no such database, and the name of a file needs quotes, as in FROM '{written}'"
+            )
+        } else if self.entries.is_empty() {
+            format!("declare it with CREATE TABLE, or read a file as in FROM '{written}.csv'")
+        } else {
+            let known = self.entries.keys().map(ToString::to_string);
+            let mut problem = Problem::unknown("table", &name.to_string(), known);
+            problem.word = Some(name.table);
+            return Err(problem);
+        };
+        refuse!(near: &name.table, "unknown table '{written}'; {advice}")
+    }
+
+    pub(super) fn definition(&self, path: &[String]) -> PlanResult<Arc<TableDefinition>> {
+        match &self.entry(path)?.named {
+            Named::Table(_, Some(definition)) => Ok(definition.clone()),
+            _ => refuse!(
+                "'{}' has no options or other parts to take; name a table from CREATE TABLE",
+                path.join(".")
+            ),
+        }
+    }
+
+    /// Returns the names of the tables and views in a database, or only of the views.
+    pub fn names_in(&self, path: &[String], object: Object) -> Vec<String> {
+        let database = self.namespaces.database(path);
+        let is_listed = |(name, entry): &(&FullName, &Entry)| {
+            name.database == database
+                && (object == Object::Table || matches!(entry.named, Named::View(_)))
+        };
+        self.entries.iter().filter(is_listed).map(|(name, _)| name.table.clone()).collect()
+    }
+
+    /// Gives a table another name in the script. It keeps its uids, and its name in other systems.
+    pub fn rename(&mut self, old: &[String], new: &[String]) -> PlanResult {
+        let entry = Entry { declaration: None, ..self.entry(old)?.clone() };
+        self.forget(Object::Table, old)?;
+        self.insert(new, entry)
+    }
+
+    /// Forgets a name, and those within it. Earlier queries keep what it meant.
+    pub fn forget(&mut self, object: Object, path: &[String]) -> PlanResult {
+        match object {
+            Object::Function => {}
+            Object::Table | Object::View => {
+                self.entry(path)?;
+                self.entries.remove(&self.namespaces.resolve(path));
+            }
+            Object::Database => {
+                let database = self.namespaces.database(path);
+                self.namespaces.check(&database)?;
+                self.namespaces.databases.remove(&database);
+                self.entries.retain(|name, _| name.database != database);
+            }
+            Object::Catalog => {
+                let [catalog, _] = self.namespaces.first_database(&path.join("."))?;
+                self.namespaces.catalogs.remove(&catalog);
+                self.namespaces.databases.retain(|[known, _]| *known != catalog);
+                self.entries.retain(|name, _| name.database[0] != catalog);
+            }
+        }
+        Ok(())
+    }
+}

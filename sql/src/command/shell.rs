@@ -1,0 +1,191 @@
+//! The shell. It keeps the declarations so far, and runs each job in a process of its own, so that Ctrl-C ends only that.
+
+use super::{Arguments, read_file};
+use crate::parse::{self, Purpose, Statement};
+use crate::script::{Extensions, Reader, Script};
+use crate::settings::Edition;
+use rustyline::DefaultEditor;
+use rustyline::error::ReadlineError;
+use signal_hook::consts::SIGINT;
+use std::io::{self, Write};
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command, Stdio};
+use tidegate::eprintln;
+use tidegate::prelude::*;
+
+const HELP: &str =
+    "End each statement with a semicolon. Ctrl-C ends a query, and Ctrl-D or QUIT the shell.
+An INSERT that never ends runs in the background: SHOW JOBS lists those, and STOP JOB 1 ends one.";
+
+/// The statements of a job on their way to its process, each with its [`Statement::has_run`].
+type Handed = Vec<(String, bool)>;
+
+#[derive(Default)]
+struct Shell {
+    declarations: Vec<Statement>,
+    /// The `INSERT`s of a statement set that has not ended yet.
+    open_set: Option<Vec<Statement>>,
+    /// The jobs in the background with their targets, numbered from 1.
+    jobs: Vec<(String, Child)>,
+    has_quit: bool,
+}
+
+pub(super) fn run(arguments: &Arguments) -> Result {
+    if arguments.has_other_processes() {
+        return Err(Error::user(
+            "the shell runs each job in one process on this machine; put the statements into a file, and name that",
+        ));
+    }
+    let failed = |error: &dyn std::fmt::Display| {
+        Error::user(format_args!("could not use the terminal: {error}"))
+    };
+    // With a handler, the shell outlives the signal that the terminal also sends to the query.
+    signal_hook::flag::register(SIGINT, Default::default()).map_err(|error| failed(&error))?;
+    let mut editor = DefaultEditor::new().map_err(|error| failed(&error))?;
+
+    let mut shell = Shell::default();
+    if let Some(file) = &arguments.init {
+        shell.enter(&read_file(file)?)?;
+    }
+    eprintln!("{HELP}");
+
+    let mut typed = String::new();
+    while !shell.has_quit {
+        match editor.readline(if typed.is_empty() { "sql> " } else { "...> " }) {
+            Ok(line) => typed += &(line + "\n"),
+            Err(ReadlineError::Interrupted) => typed.clear(),
+            Err(ReadlineError::Eof) => break,
+            Err(error) => return Err(failed(&error)),
+        }
+
+        let is_word = ["quit", "exit", "help"].contains(&&*typed.trim().to_lowercase());
+        if is_word || parse::is_complete(&typed) {
+            let text = std::mem::take(&mut typed);
+            _ = editor.add_history_entry(text.trim());
+            shell.enter(&text).unwrap_or_else(|error| eprintln!("error: {error}"));
+        }
+    }
+    Ok(())
+}
+
+impl Shell {
+    /// Runs the statements of a text, up to the first that fails.
+    fn enter(&mut self, text: &str) -> Result {
+        for statement in parse::split(text)? {
+            let capitals = statement.text.to_uppercase();
+            match capitals.split_whitespace().collect::<Vec<_>>()[..] {
+                _ if self.has_quit => break,
+                ["QUIT" | "EXIT"] => self.has_quit = true,
+                ["HELP"] => eprintln!("{HELP}"),
+                ["SHOW", "JOBS"] => self.show_jobs()?,
+                ["STOP", "JOB", number] => self.stop_job(number.trim_matches('\''))?,
+                ["BEGIN" | "EXECUTE", "STATEMENT", "SET", ..] => {
+                    self.open_set = Some(vec![statement])
+                }
+                ["END"] if let Some(set) = self.open_set.take() => self.execute(set)?,
+                _ if let Some(set) = &mut self.open_set => set.push(statement),
+                _ => self.execute(vec![statement])?,
+            }
+        }
+        Ok(())
+    }
+
+    fn execute(&mut self, new: Vec<Statement>) -> Result {
+        let all = [&self.declarations[..], &new].concat();
+        let script = Script::read(&all, "", Extensions::default())?;
+        let plan =
+            script.plan(&Reader::Terminal { has_checkpoints: false }, "", Edition::Present)?;
+        self.declarations.extend(new.iter().filter_map(Statement::for_later_jobs));
+
+        if plan.is_empty() {
+            plan.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+            return script.print_reports();
+        }
+
+        let is_in_background = !plan.ends()
+            && new.iter().all(|statement| statement.purpose() != Purpose::Selects)
+            && !plan.inserts.iter().any(|(table, _)| table.prints());
+        let mut job = start(&all, is_in_background).map_err(|error| {
+            Error::user(format_args!("could not start a process for the job: {error}"))
+        })?;
+
+        if is_in_background {
+            self.jobs.push((plan.inserts[0].0.name.clone(), job));
+            eprintln!(
+                "job {0} runs in the background, until STOP JOB {0} or the end of the shell",
+                self.jobs.len()
+            );
+        } else {
+            // Waiting would close the input, which stops the job. That reports its own errors.
+            let _input = job.stdin.take();
+            job.wait()?;
+        }
+        Ok(())
+    }
+
+    fn show_jobs(&mut self) -> Result {
+        for (number, (target, job)) in (1..).zip(&mut self.jobs) {
+            let state = if job.try_wait()?.is_some() { "has ended" } else { "is running" };
+            tidegate::stdout::print(format_args!(
+                "job {number} into {} {state}\n",
+                target.escape_debug()
+            ))?;
+        }
+        Ok(())
+    }
+
+    fn stop_job(&mut self, number: &str) -> Result {
+        let index = number.parse::<usize>().ok().and_then(|number| number.checked_sub(1));
+        let Some((_, job)) = index.and_then(|index| self.jobs.get_mut(index)) else {
+            return Err(Error::user(format_args!(
+                "there is no job {number:.20}; SHOW JOBS lists them"
+            )));
+        };
+        job.wait()?;
+        Ok(())
+    }
+}
+
+impl Drop for Shell {
+    fn drop(&mut self) {
+        self.jobs.iter_mut().for_each(|(_, job)| _ = job.wait());
+    }
+}
+
+/// Starts a process with the options of this one. Its job stops when its input is closed, also by the death of the shell.
+fn start(statements: &[Statement], is_in_background: bool) -> io::Result<Child> {
+    let mut command = Command::new(std::env::current_exe()?);
+    command.args(std::env::args_os().skip(1)).arg("--for-shell").stdin(Stdio::piped());
+    if is_in_background {
+        command.process_group(0);
+    }
+
+    let mut job = command.spawn()?;
+    let handed: Handed =
+        statements.iter().map(|statement| (statement.text.clone(), statement.has_run)).collect();
+    writeln!(job.stdin.as_ref().expect("it is a pipe"), "{}", serde_json::json!(handed))
+        .inspect_err(|_| _ = job.wait())?;
+    Ok(job)
+}
+
+/// Runs the job for which a shell has started this process.
+pub(super) fn run_job(arguments: &Arguments) -> Result {
+    let line = io::stdin().lines().next().transpose()?.unwrap_or_default();
+    let handed: Handed = serde_json::from_str(&line).map_err(Error::internal)?;
+
+    let mut statements = Vec::new();
+    let mut whole = String::new();
+    for (text, has_run) in handed {
+        for mut statement in parse::split(&text)? {
+            statement.has_run = has_run;
+            statements.push(statement);
+        }
+        whole += &(text + ";\n");
+    }
+
+    std::thread::Builder::new().name("shell".to_owned()).spawn(|| {
+        _ = io::copy(&mut io::stdin(), &mut io::sink());
+        signal_hook::low_level::raise(SIGINT)
+    })?;
+    arguments.run_job(&Script::read(&statements, &whole, Extensions::default())?)
+}

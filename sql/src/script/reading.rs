@@ -1,0 +1,239 @@
+//! Takes the statements of a script in turn. It goes on after a mistake, so that all are reported at once.
+
+use super::{Extensions, Script, Target, WrittenQuery};
+use crate::catalog::Catalog;
+use crate::functions::Functions;
+use crate::options::{Options, Setting};
+use crate::parse::{
+    Command, Content, Insert, Like, Object, Path, Purpose, Statement, TableDefinition,
+};
+use crate::problem::{PlanResult, refuse};
+use crate::settings::{Settings, TIME_ZONE, translate};
+use crate::shown::script::has_literal_secret;
+use crate::steps::Insertion;
+use datafusion_sql::sqlparser::ast::Query;
+
+impl Script {
+    pub(super) fn of(statements: &[Statement], extensions: Extensions) -> PlanResult<Self> {
+        let Extensions { functions, tables, connectors } = extensions;
+        let mut script = Script::new(Catalog::new(Functions::default(), connectors.clone()))?;
+
+        // Types and functions depend on the time zone, so the settings come first.
+        script.read_settings(statements);
+        script.catalog =
+            Catalog::new(Functions::built_in(script.settings.zone).and(functions), connectors);
+        tables.into_iter().try_for_each(|table| script.catalog.add(table))?;
+
+        let mut undeclared = Vec::new();
+        for statement in statements.iter().filter(|statement| statement.purpose() != Purpose::Sets)
+        {
+            let applied = script.read_statement(statement);
+            let warnings = std::mem::take(script.catalog.warnings());
+            if !statement.has_run {
+                script.warnings.extend(warnings.into_iter().chain(statement.warnings()));
+            }
+
+            let Err(problem) = applied else { continue };
+            let is_consequence =
+                problem.word.as_ref().is_some_and(|word| undeclared.contains(word));
+            if !is_consequence {
+                script.problems.push(statement.locate(problem));
+            }
+            undeclared.extend(statement.created_name());
+        }
+        Ok(script)
+    }
+
+    fn read_settings(&mut self, statements: &[Statement]) {
+        let runs = |statement: &Statement| statement.purpose().runs() && !statement.has_run;
+        let first_query = statements.iter().position(runs).unwrap_or(usize::MAX);
+        let last_query = statements.iter().rposition(runs).unwrap_or(usize::MAX);
+
+        let mut options = Options::default();
+        for (index, statement) in statements.iter().enumerate() {
+            if statement.purpose() != Purpose::Sets {
+                continue;
+            }
+            let applied = statement.parse(None).and_then(|command| match command {
+                Command::Set(setting) => self.set(setting, &mut options, index > first_query),
+                // At its end, a script only tidies up for the next one.
+                Command::Reset(name) if index < last_query => {
+                    let name = name.as_deref().map(crate::settings::present_name);
+                    options.0.retain(|option| name.is_some_and(|name| option.name != name));
+                    Ok(())
+                }
+                _ => Ok(()),
+            });
+            self.problems.extend(applied.err().map(|problem| statement.locate(problem)));
+            if statement.has_run {
+                self.warnings.clear();
+            }
+        }
+
+        match Settings::new(options) {
+            Ok(settings) => self.settings = settings,
+            Err(problem) => self.problems.push(problem),
+        }
+    }
+
+    fn set(
+        &mut self,
+        mut setting: Setting,
+        options: &mut Options,
+        follows_query: bool,
+    ) -> PlanResult {
+        self.expand(std::slice::from_mut(&mut setting))?;
+        let Some(setting) = translate(setting, &mut self.warnings)? else { return Ok(()) };
+
+        let alone = Settings::new(Options(vec![setting.clone()]))?;
+        if setting.name == TIME_ZONE
+            && follows_query
+            && alone.zone != Settings::new(options.clone())?.zone
+        {
+            refuse!(at: setting.position, "a job has only one time zone; set it before the first query");
+        }
+        options.0.push(setting);
+        Ok(())
+    }
+
+    fn read_statement(&mut self, statement: &Statement) -> PlanResult {
+        let command = statement.parse(self.settings.zone)?;
+        let mut hints = statement.hints()?;
+        hints.iter_mut().try_for_each(|hint| self.expand(&mut hint.options))?;
+        *self.catalog.hints() = hints;
+
+        self.apply(command, statement)
+    }
+
+    fn apply(&mut self, command: Command, statement: &Statement) -> PlanResult {
+        let namespaces = &mut self.catalog.namespaces;
+        match command {
+            Command::Nothing | Command::Set(_) | Command::Reset(_) => {}
+            Command::Ignored(words) => {
+                self.catalog.warnings().push(format!("{words} has no effect"))
+            }
+            Command::Create { name, content, may_exist } => {
+                self.create(name, content, may_exist, statement)?
+            }
+            Command::Drop { object, name, may_lack: true } => {
+                _ = self.catalog.forget(object, &name)
+            }
+            Command::Drop { object, name, .. } => self.catalog.forget(object, &name)?,
+            Command::Rename(old, new) => self.catalog.rename(&old, &new)?,
+            Command::Alter(name, mut changes) => {
+                self.expand(&mut changes.options)?;
+                changes.like = Some(Like::altering(name.clone()));
+                self.catalog.alter(&name, *changes, statement)?;
+            }
+            Command::Use(Object::Catalog, name) => {
+                namespaces.current = namespaces.first_database(&name.join("."))?
+            }
+            Command::Use(_, name) => {
+                namespaces.check(&namespaces.database(&name))?;
+                namespaces.current = namespaces.database(&name);
+            }
+            Command::Show(shown) => {
+                let report = self.report(shown)?;
+                self.reports.push(report);
+            }
+            Command::Explain(explained) => {
+                let query = self.written_query(*explained, statement)?;
+                self.reports.push(self.explain(query)?);
+            }
+            Command::Insert(_) | Command::Select(_) => {
+                let query = self.written_query(command, statement)?;
+                self.queries.push(query);
+            }
+        }
+        Ok(())
+    }
+
+    fn written_query(
+        &mut self,
+        command: Command,
+        statement: &Statement,
+    ) -> PlanResult<WrittenQuery> {
+        let target = match command {
+            Command::Select(query) => Target::Reader(self.catalog.plan(query, None)?),
+            Command::Insert(Insert { table, mut options, columns, partition, query }) => {
+                self.expand(&mut options)?;
+                let table = self.catalog.target(&table, &options)?;
+                Target::Table(
+                    table,
+                    Insertion { columns, partition, query: self.catalog.plan(query, None)? },
+                )
+            }
+            _ => unreachable!("only these have a query"),
+        };
+        Ok(WrittenQuery { statement: statement.clone(), target })
+    }
+
+    fn create(
+        &mut self,
+        name: Path,
+        content: Content,
+        may_exist: bool,
+        statement: &Statement,
+    ) -> PlanResult {
+        match content {
+            Content::Table(_, Some(_)) if may_exist && self.catalog.has(&name) => {
+                refuse!("'{}' exists already; write to it with INSERT INTO", name.join("."))
+            }
+            Content::Table(..) | Content::View(..) if may_exist && self.catalog.has(&name) => {
+                Ok(())
+            }
+            Content::Table(definition, query) => {
+                self.create_table(&name, *definition, query, statement)
+            }
+            Content::View(columns, query) => {
+                self.catalog.add_view(&name, &columns, query, statement)
+            }
+            Content::Database => self.catalog.namespaces.add_database(&name, may_exist),
+            Content::Catalog(mut options) => {
+                self.expand(&mut options)?;
+                self.catalog.namespaces.add_catalog(&name.join("."), options, may_exist)
+            }
+            Content::Function => {
+                let name = &name[name.len() - 1];
+                if self.catalog.functions.get(&name.to_lowercase()).is_none() {
+                    refuse!(near: name, "the function '{name}' can't be loaded from Java; write it in Rust, and add it with Sql::function(..)");
+                }
+                Ok(())
+            }
+        }
+    }
+
+    fn create_table(
+        &mut self,
+        name: &[String],
+        mut definition: TableDefinition,
+        query: Option<Box<Query>>,
+        statement: &Statement,
+    ) -> PlanResult {
+        self.expand(&mut definition.options)?;
+        let Some(query) = query else { return self.catalog.define(name, definition, statement) };
+
+        let query = self.catalog.plan(query, None)?;
+        let results = self.columns_of(&query)?;
+        definition.add_results(&results);
+        self.catalog.define(name, definition, statement)?;
+
+        if !statement.has_run {
+            let columns = results.iter().map(|column| column.name().clone()).collect();
+            let insertion = Insertion { columns, partition: Vec::new(), query };
+            let target = Target::Table(self.catalog.target(name, &[])?, insertion);
+            self.queries.push(WrittenQuery { statement: statement.clone(), target });
+        }
+        Ok(())
+    }
+
+    fn expand(&mut self, options: &mut [Setting]) -> PlanResult {
+        for option in options {
+            if has_literal_secret(&option.name, &option.value, &self.catalog.connectors) {
+                self.literal_secrets.push(option.clone());
+            }
+            self.variables.extend(option.expand()?);
+        }
+        Ok(())
+    }
+}

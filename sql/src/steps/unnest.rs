@@ -1,0 +1,114 @@
+//! `UNNEST`, as a step that keeps the times of its rows.
+
+use super::columns::{Id, Role, among, arguments_of, ids_in, resolve};
+use super::flow::{Compiled, Demand, Wanted, check_repeatable};
+use super::reader::Use;
+use super::{Planner, Relation, Step, Traits};
+use crate::functions::markers::{UNNEST, unnested_columns};
+use crate::operators::unnest::{Elements, Unnest};
+use crate::plan::Node;
+use crate::problem::PlanResult;
+use crate::row::{maps, types};
+use datafusion_expr::{Expr, Projection, lit};
+
+pub struct UnnestStep {
+    input: Relation,
+    pub collection: Expr,
+    shape: Elements,
+    /// The columns of an element, and then its number.
+    elements: Vec<Id>,
+    columns: Vec<Id>,
+}
+
+pub fn is_unnest(node: &Projection) -> bool {
+    node.expr.last().is_some_and(|last| arguments_of(last, UNNEST).is_some())
+}
+
+impl Planner<'_> {
+    pub(super) fn unnest(
+        &mut self,
+        node: &Projection,
+        conditions: Vec<Expr>,
+    ) -> PlanResult<Relation> {
+        let is_of_input = |condition: &Expr| {
+            condition.column_refs().iter().all(|column| node.input.schema().has_column(column))
+        };
+        let (below, above): (Vec<_>, Vec<_>) = conditions.into_iter().partition(is_of_input);
+        let input = self.lower(&node.input, below)?;
+
+        let Some([collection, _, is_outer]) = arguments_of(&node.expr[input.outputs.len()], UNNEST)
+        else {
+            unreachable!("the markers follow the columns")
+        };
+        let collection = input.bind(collection, &node.input)?;
+        let data_type = self.type_of(&collection)?;
+        let fields = unnested_columns(&data_type)?;
+        let shape = Elements {
+            fields: types::has_rows(&data_type).then_some(fields.len() - 1),
+            is_multiset: maps::is_multiset(&data_type),
+            is_outer: *is_outer == lit(true),
+        };
+
+        let columns = self.pass_on(&input.outputs, |role| role)?;
+        // Later steps compare this text, so they notice an edit that gives them other rows.
+        let name = format!(
+            "{}UNNEST({})",
+            if shape.is_outer { "LEFT " } else { "" },
+            self.name_of(&collection)
+        );
+        let tables = format!("{} with {name}", input.traits.tables);
+        let mut elements = Vec::new();
+        for field in fields {
+            let id = self.add_column(
+                format!("{name}.{}", field.name()),
+                field.data_type().clone(),
+                Role::Plain,
+            );
+            self.columns[id].origin = self.origin_of(&collection);
+            self.columns[id].origin.push(format!("UNNEST {}", tables.matches(&name).count()));
+            elements.push(id);
+        }
+
+        let outputs = [&columns[..], &elements].concat();
+        let traits = Traits { tables, ..input.traits.with_changes(input.traits.changes) };
+        let step = Step::Unnest(UnnestStep { input, collection, shape, elements, columns });
+        let mut relation =
+            Relation::new(self.uid("unnest"), step, &outputs[..node.expr.len()], traits);
+        for condition in above {
+            relation.filters.push(resolve(&condition, &node.schema, &relation.outputs)?);
+        }
+        Ok(relation)
+    }
+
+    pub(super) fn compile_unnest(
+        &mut self,
+        step: UnnestStep,
+        demand: &Demand,
+    ) -> PlanResult<Compiled> {
+        let UnnestStep { input, collection, shape, elements, columns } = step;
+        let columns = among(&columns, &demand.needed);
+
+        let mut reader = demand.reader.clone().unwrap_or_default();
+        if input.traits.changes {
+            let compared = ids_in(&reader.compared).union(&demand.filtered).copied().collect();
+            self.sources(&among(&columns, &compared))
+                .iter()
+                .chain([&collection])
+                .try_for_each(check_repeatable)?;
+        }
+        // The old elements must be exactly those that the reader has got.
+        if reader.has_key_of_step() {
+            reader.usage = Use::Shows;
+        }
+        let number = &self.columns[elements[elements.len() - 1]].name;
+        reader.description +=
+            &format!(" through {number} after ({})", self.names_of(&input.filters));
+        reader.compared.extend(input.filters.iter().chain([&collection]).cloned());
+
+        let values = [vec![collection], self.sources(&columns)].concat();
+        let flow = self.flow(input, Wanted { values, reader, ..Wanted::default() })?;
+        let mut unnest = Unnest::default();
+        unnest.shape = shape;
+        Ok((Node::Unnest(flow, unnest), [elements, columns].concat()))
+    }
+}

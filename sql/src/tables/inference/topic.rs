@@ -1,0 +1,76 @@
+//! Finds the columns of a topic with JSON, which a query names as `'kafka://host:9092/topic'`.
+
+use super::{SAMPLE_ROWS, json_columns};
+use crate::options::Setting;
+use crate::parse::TableDefinition;
+use crate::problem::{PlanResult, refuse};
+use crate::row::{text, types};
+use crate::tables::source::{Reading, collect};
+use crate::tables::{CONNECTORS, Table};
+use arrow::datatypes::{DataType, Fields};
+use tidegate::prelude::OnError;
+
+pub const SCHEME: &str = "kafka://";
+
+pub fn table_of(url: &str) -> PlanResult<Table> {
+    let parts = url.trim_start_matches(SCHEME).split_once('/');
+    let Some((servers, topic)) = parts.filter(|(servers, topic)| {
+        !servers.is_empty() && !topic.is_empty() && !url.contains(['@', '?'])
+    }) else {
+        refuse!(
+            "invalid name of a topic: expected 'kafka://host:9092/topic'; a login or other options need CREATE TABLE"
+        );
+    };
+    let place =
+        [("connector", "kafka"), ("topic", topic), ("properties.bootstrap.servers", servers)];
+
+    let for_sample =
+        [("format", "raw"), ("scan.bounded.mode", "latest-offset"), ("outage-timeout", "10 s")];
+    let texts = declare(
+        url,
+        vec![types::column("text", DataType::Utf8)].into(),
+        &[place, for_sample].concat(),
+    )?;
+    let rows = collect(SAMPLE_ROWS, |env, stop| {
+        Reading::new(env, &texts, &[0], OnError::Skip, stop).start()
+    })?;
+    let inferred = json_columns::of_messages(url, rows.iter().map(|row| row[0].text()))?;
+    if inferred.columns.is_empty() {
+        refuse!(
+            "'{url}' has no object of JSON to tell its columns; declare them and its 'format' with CREATE TABLE"
+        );
+    }
+
+    let options =
+        [&place[..], &[("scan.startup.mode", "earliest-offset"), ("format", "json")]].concat();
+    let table = declare(url, inferred.columns.into(), &options)?;
+    let inferred_declaration = Some(declaration(topic, &table.columns, &options));
+    Ok(Table { doubts: inferred.doubts, inferred_declaration, ..table })
+}
+
+fn declare(name: &str, columns: Fields, options: &[(&str, &str)]) -> PlanResult<Table> {
+    let options = options.iter().map(|(name, value)| Setting::implied(name, value)).collect();
+    let mut definition = TableDefinition { options, ..TableDefinition::default() };
+    definition.add_results(&columns);
+
+    let mut table = Table::with_columns(name, &definition)?;
+    table.connect(&definition, CONNECTORS, None, &mut Vec::new())?;
+    Ok(table)
+}
+
+fn declaration(topic: &str, columns: &Fields, options: &[(&str, &str)]) -> String {
+    let quoted = |name: &str| format!("`{}`", name.replace('`', "``"));
+    let columns = columns.iter().map(|column| {
+        format!("  {} {}", quoted(column.name()), types::declared_name(column.data_type()))
+    });
+    let options =
+        options.iter().map(|(name, value)| format!("  '{name}' = '{}'", value.replace('\'', "''")));
+
+    let columns: Vec<_> = columns.map(|line| text::printable(&line)).collect();
+    format!(
+        "CREATE TABLE {} (\n{}\n) WITH (\n{}\n)",
+        quoted(topic),
+        columns.join(",\n"),
+        Vec::from_iter(options).join(",\n")
+    )
+}
