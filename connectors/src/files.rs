@@ -32,6 +32,9 @@ pub use bundled::{PartitionedFileSink, TextOut};
 pub use format::{Csv, CsvOut, Encode, Format, Framing, JsonLines, JsonLinesOut, Lines, LinesOut};
 pub use messages::Messages;
 #[cfg(feature = "parquet")]
+#[doc(hidden)]
+pub use parquet::folders::partitions_of;
+#[cfg(feature = "parquet")]
 pub use parquet::{ParquetOut, ParquetSource};
 pub use sink::FileSink;
 pub use sink::writer::FileWriter;

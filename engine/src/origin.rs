@@ -5,6 +5,7 @@
 
 use crate::sync::Mutex;
 use std::fmt;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
@@ -58,6 +59,7 @@ impl From<Option<String>> for KeptOrigin {
 #[derive(Default)]
 struct Current {
     describe: Mutex<Option<Describe>>,
+    file: Mutex<Option<Arc<Path>>>,
     /// The number of inputs that have begun.
     inputs: AtomicU64,
     /// `true` while a record is being processed.
@@ -73,6 +75,18 @@ impl RecordOrigin {
     pub fn enter(&self, describe: impl Fn(u64, u64) -> String + Send + Sync + 'static) {
         *self.0.describe.lock() = Some(Arc::new(describe));
         self.0.inputs.fetch_add(1, Relaxed);
+    }
+
+    /// Names the file of the input that begins.
+    #[doc(hidden)]
+    pub fn set_file(&self, file: Arc<Path>) {
+        *self.0.file.lock() = Some(file);
+    }
+
+    /// Returns the file of the current input, whose folders may stand for columns.
+    #[doc(hidden)]
+    pub fn file(&self) -> Option<Arc<Path>> {
+        self.0.file.lock().clone()
     }
 
     /// Returns a number for the current input, and the position in it. Unlike [`RecordOrigin::keep`], it takes no lock.

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import corpora
 from engines import SQL, folder, saved
-from public_scripts import OFFLINE, obstacles
+from public_scripts import OFFLINE, name_of_table, obstacles
 
 # Some recipes have windows of five minutes.
 RECIPE_SECONDS = 400
@@ -56,7 +56,7 @@ def run_tpch(root: Path) -> dict[str, str]:
 
     oracle = importlib.import_module("duckdb").connect()
     for statement in corpora.statements_in(tables):
-        name = statement.split()[2]
+        name = name_of_table(statement)
         (data / f"{name}.csv").write_text((data / f"{name}.tbl").read_text().replace("|\n", "\n"))
         oracle.execute(f"{statement.partition('WITH')[0]}; COPY {name} FROM '{data}/{name}.csv' (DELIMITER '|', HEADER false)")
 

@@ -65,6 +65,8 @@ class Settings(Refusing):
         self.assert_refused({
             "SET execution.checkpointing.intervall = 1s; SELECT 1": "did you mean 'execution.checkpointing.interval'",
             "SET table.exec.emit.early-fire.enabled = true; SELECT 1": "use CUMULATE",
+            f"SET table.local-time-zone = Asia/Tokyo; {OUT} INSERT INTO o VALUES (1); RESET; SELECT 1": "only one time zone",
+            "SET table.exec.source.cdc-events-duplicate = true;" + reading("'format' = 'debezium-json'"): "needs a PRIMARY KEY",
             "SET table.exec.future = true; SELECT 1": "unknown option",
             "SET execution.savepoint.path = /x; SELECT 1": "--restore",
             "SET s3.secret-key = x; SELECT 1": "AWS_",
@@ -118,6 +120,9 @@ class Names(Refusing):
             f"{T} DROP TABLE t; SELECT * FROM t": "unknown table 't'",
             f"CREATE DATABASE d; {numbers('d.t')} DROP DATABASE d CASCADE; SELECT * FROM d.t": "no such database",
             f"{OUT} INSERT OVERWRITE o VALUES (1)": "can't replace",
+            f"{T} DROP VIEW t": "use DROP TABLE",
+            f"{T} CREATE VIEW v AS SELECT * FROM t; ALTER TABLE t ADD m AS 1; SELECT * FROM v": "create it again",
+            "CREATE VIEW v AS SELECT 1; CREATE VIEW w AS SELECT * FROM v; DROP VIEW v; DESCRIBE w": "'w' reads 'v'",
             "USE nowhere": "unknown database",
             "CREATE CATALOG c; DROP CATALOG c; USE CATALOG c": "unknown catalog",
             "CREATE CATALOG p WITH ('type' = 'paimon'); CREATE TABLE p.d.t (n INT); SELECT * FROM p.d.t": "can't store tables",
@@ -153,7 +158,34 @@ class Jobs(Refusing):
             folders = sorted(str(part.parent.relative_to(place)) for part in place.rglob("part-*"))
             self.assertEqual(folders, ["d=2024-02-29/s=a%2Fb", "d=2024-03-01/s=__HIVE_DEFAULT_PARTITION__"])
             self.assertEqual(answer(f"CREATE TABLE f (n INT) {files(place / '*/*/part-*', name)} SELECT n FROM f"), counted([[1], [2]]))
-        self.assertEqual(answer(table + "SELECT * FROM f"), counted([["2024-02-29", 1, "a/b"], ["2024-03-01", 2, None]]))
+            self.assertEqual(answer(table + "SELECT * FROM f"), counted([["2024-02-29", 1, "a/b"], ["2024-03-01", 2, None]]))
+            self.assertEqual(answer(table + "SELECT count(s) FROM f"), counted([[1]]))
+
+        flat = f"CREATE TABLE f (d INT, n INT) PARTITIONED BY (d) {files(saved('1', 'a.csv'), 'csv')} SELECT n FROM f"
+        self.assertIn("none is named d=..", attempt(flat).stderr)
+
+    def test_a_written_value_is_no_comment(self) -> None:
+        place = files(folder(), "csv", ", 'csv.allow-comments' = 'true'")
+        script = f"CREATE TABLE f (s STRING) PARTITIONED BY (s) {place} INSERT INTO f VALUES ('#1'); SELECT * FROM f"
+        self.assertEqual(answer(script), counted([["#1"]]))
+        self.assert_refused({script + "; INSERT INTO f VALUES ('b')": "next to each other"})
+
+    def test_lists_and_texts_are_compared_by_value(self) -> None:
+        query = """SELECT (a, b) = (1, b), (a, b) <> (2, 1), (a, b) NOT IN ((1, 2), (3, 4)), (a, a) IN ((0, 1), (1, 1)), s > a
+            FROM (VALUES (1, CAST(NULL AS INT), '1.5')) v (a, b, s)"""
+        self.assertEqual(answer(query), counted([[None, True, None, True, True]]))
+
+    def test_each_joined_row_draws_its_own_number(self) -> None:
+        for joined in ("t JOIN u ON t.n = SIGN(u.n) WHERE", "t JOIN u ON t.n = SIGN(u.n) AND", "t, UNNEST(SPLIT(REPEAT(',', 999), ',')) WHERE"):
+            query = f"{numbers('t', 1)} {numbers('u', 1000)} SELECT count(*) BETWEEN 1 AND 999 FROM {joined} RAND() < 0.5"
+            self.assertEqual(answer(query), counted([[True]]), joined)
+
+    def test_an_edit_cant_unnest_what_was_not_stored(self) -> None:
+        followed = files(saved('{"n":1,"tags":[2]}\n', "rows.json"), "json", ", 'source.monitor-interval' = '50 ms'")
+        start = f"""CREATE TABLE e (n INT, tags ARRAY<INT>) {followed} {OUT}
+            CREATE VIEW v AS SELECT a.n, b.tags FROM e a JOIN e b ON a.n = b.n; INSERT INTO o SELECT n FROM v"""
+        stopped = run_until(start, ["+I[1]"])
+        self.assertIn("stored right row", attempt(start + ", UNNEST(tags)", f"--restore={stopped}").stderr)
 
     def test_options_of_formats(self) -> None:
         commented = files(saved("# a, b\n1\x012\n", "a.csv"), "csv", r", 'csv.allow-comments' = 'true', 'csv.field-delimiter' = '\u0001'")

@@ -17,7 +17,7 @@ use crate::functions::Functions;
 use crate::options::Setting;
 use crate::parse::rewrite::{HINTED, Rewrite, call_proctime};
 use crate::parse::{Hint, Statement};
-use crate::problem::{PlanResult, refuse};
+use crate::problem::{PlanResult, Problem, refuse};
 use crate::row::zones;
 use crate::tables::{Listed, Table, inference};
 use arrow::datatypes::{DataType, Schema, SchemaRef};
@@ -146,7 +146,7 @@ impl Catalog {
         let name = &path[path.len() - 1];
         match &self.entry(path)?.named {
             Named::Table(source, _) => Ok(source.table.clone()),
-            Named::View(_) => refuse!(near: name, "'{name}' is a view; write to a table"),
+            _ => refuse!(near: name, "'{name}' is a view; write to a table"),
         }
     }
 
@@ -218,6 +218,10 @@ impl Catalog {
     }
 }
 
+pub fn outdated(view: &str, changed: &str) -> Problem {
+    Problem::new(format_args!("the view '{view}' reads '{changed}', which has been altered or dropped since; DROP the view, and create it again")).near(view)
+}
+
 impl ContextProvider for Catalog {
     fn get_table_source(
         &self,
@@ -230,6 +234,7 @@ impl ContextProvider for Catalog {
         match &self.entry(&name.to_vec())?.named {
             Named::View(view) => Ok(view.clone()),
             Named::Table(table, _) => Ok(table.clone()),
+            Named::OutdatedView(changed) => Err(outdated(name.table(), changed).into()),
         }
     }
 

@@ -9,6 +9,7 @@ mod like;
 mod nodes;
 pub mod rewrite;
 mod table;
+mod tuples;
 mod types;
 mod unnest;
 mod windows;

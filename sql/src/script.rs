@@ -112,8 +112,9 @@ impl Script {
             match target {
                 Target::Table(table, _) => written.push(table),
                 Target::Reader(query) => {
-                    let is_output =
-                        |read: &Arc<Table>| written.iter().any(|table| read.reads_output_of(table));
+                    let is_output = |read: &Arc<Table>| {
+                        written.iter().any(|table| read.may_read_output_of(table))
+                    };
                     return tables_in(query).iter().any(is_output);
                 }
             }

@@ -7,7 +7,7 @@ pub use flink::{present_name, translate};
 pub use job::{CHECKPOINT_FOLDER, CHECKPOINT_INTERVAL, is_of_job};
 
 use crate::options::{Options, Setting};
-use crate::problem::PlanResult;
+use crate::problem::{PlanResult, refuse};
 use crate::row::zones::{LocalZone, Zone};
 use tidegate::prelude::*;
 
@@ -17,8 +17,9 @@ pub const COUNTED_ROWS: &str = "table.exec.state.ttl.counted-rows";
 /// Chooses the [`JoinPlan`].
 pub const JOIN_PLAN: &str = "table.exec.join-plan";
 
-pub const TIME_ZONE: &str = "table.local-time-zone";
+const TIME_ZONE: &str = "table.local-time-zone";
 pub const PARTITION_FOLDERS: &str = "table.exec.sink.partition-folders";
+pub const REPEATED_CHANGES: &str = "table.exec.source.cdc-events-duplicate";
 const NOT_NULL_ENFORCER: &str = "table.exec.sink.not-null-enforcer";
 
 const OF_QUERIES: &[&str] = &[
@@ -32,6 +33,7 @@ const OF_QUERIES: &[&str] = &[
     TIME_ZONE,
     PARTITION_FOLDERS,
     NOT_NULL_ENFORCER,
+    REPEATED_CHANGES,
 ];
 
 /// The defaults by which a script is planned. Saved state may fit only those that wrote it.
@@ -60,6 +62,7 @@ pub struct Settings {
     pub zone: LocalZone,
     /// A row with `NULL` for a required column of its target is dropped, and is no error.
     pub drops_incomplete_rows: bool,
+    pub may_repeat_changes: bool,
     pub idle_timeout: Option<Duration>,
     pub dead_letters: Option<DeadLetters>,
     pub options: Options,
@@ -68,7 +71,7 @@ pub struct Settings {
 impl Settings {
     pub fn new(options: Options) -> PlanResult<Self> {
         let zone = options.read(TIME_ZONE, |setting| {
-            Zone::named(&setting.value)
+            Zone::named(if setting.value == "default" { "UTC" } else { &setting.value })
                 .ok_or_else(|| setting.invalid("a zone such as 'America/New_York' or 'GMT+05:30'"))
         })?;
         let positive = |name| {
@@ -86,6 +89,7 @@ impl Settings {
             zone: zone.filter(|zone| !zone.is_utc()),
             has_partition_folders: options.read(PARTITION_FOLDERS, Setting::flag)?,
             drops_incomplete_rows: is(NOT_NULL_ENFORCER, "error", "drop")?,
+            may_repeat_changes: options.read(REPEATED_CHANGES, Setting::flag)?.unwrap_or(false),
             is_batch: is("execution.runtime-mode", "streaming", "batch")?,
             time_to_live: positive("table.exec.state.ttl")?.map(|time| time.as_millis() as i64),
             keeps_counted_rows: !is(COUNTED_ROWS, "keep", "forget")?,
@@ -100,6 +104,17 @@ impl Settings {
         };
         settings.configure(&mut Default::default(), true)?;
         Ok(settings)
+    }
+
+    /// Refuses a change between two queries of a job that would alter the answers of the first.
+    pub fn check_follows(&self, earlier: &Settings) -> PlanResult {
+        if self.zone != earlier.zone {
+            refuse!("a job has only one time zone; set it before the first query");
+        }
+        if self.drops_incomplete_rows != earlier.drops_incomplete_rows {
+            refuse!("'{NOT_NULL_ENFORCER}' holds for a whole job; set it before the first query");
+        }
+        Ok(())
     }
 
     pub fn on_error(&self) -> OnError {

@@ -7,6 +7,7 @@ mod custom;
 mod declared;
 mod files;
 mod flink_options;
+mod folders;
 mod format;
 mod generated;
 mod iceberg;
@@ -77,6 +78,8 @@ pub struct Table {
     metadata: Vec<MetadataColumn>,
     declared_times: Vec<types::DeclaredTime>,
     connector: Box<dyn TableConnector>,
+    /// Its topic, or its name in a database.
+    remote_name: Option<String>,
     /// Warnings about inferred types, each with the column that it concerns, or none for the whole file.
     doubts: Vec<(Option<usize>, String)>,
 }
@@ -105,6 +108,7 @@ impl Table {
             idle_timeout: None,
             metadata: Vec::new(),
             connector: Box::new(connector),
+            remote_name: None,
             doubts: Vec::new(),
         }
     }
@@ -167,6 +171,9 @@ impl Table {
         let mut options = flink_options::translate(&self.name, listed, written.0, warnings)?;
         options.0.splice(..0, listed.options().filter_map(TableOption::default_setting));
 
+        self.remote_name = ["topic", "table-name"]
+            .into_iter()
+            .find_map(|name| Some(format!("{name} {}", options.text(name)?)));
         self.find_metadata(definition, zone)?;
         self.idle_timeout =
             options.read(IDLE_TIMEOUT, Setting::duration)?.filter(|timeout| !timeout.is_zero());
@@ -308,9 +315,17 @@ impl Table {
 
     /// Returns `true` if it ends, and would race with the writer of its rows. A topic may well feed itself.
     pub fn reads_output_of(&self, written: &Table) -> bool {
-        match (self.connector_as::<files::Files>(), written.connector_as()) {
-            (Some(read), Some(written)) => read.overlaps(written),
-            _ => self.name == written.name && self.is_bounded(),
-        }
+        self.shares_files_with(written) || self.name == written.name && self.is_bounded()
+    }
+
+    /// Also returns `true` for another declaration of what seems to be the same topic or table.
+    pub fn may_read_output_of(&self, written: &Table) -> bool {
+        let is_namesake = self.remote_name.is_some() && self.remote_name == written.remote_name;
+        self.reads_output_of(written) || is_namesake && self.is_bounded()
+    }
+
+    pub fn shares_files_with(&self, written: &Table) -> bool {
+        let both = self.connector_as::<files::Files>().zip(written.connector_as());
+        both.is_some_and(|(own, written)| own.overlaps(written))
     }
 }

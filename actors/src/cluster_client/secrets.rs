@@ -1,7 +1,7 @@
 //! Tells which options are secret. A job and its JobManagers must hide the same ones.
 
 /// Parts of the names of options and settings whose values are secret.
-const SECRET_NAMES: [&str; 14] = [
+const SECRET_NAMES: [&str; 16] = [
     "password",
     "passwd",
     "passphrase",
@@ -16,6 +16,8 @@ const SECRET_NAMES: [&str; 14] = [
     "jaas",
     "user-info",
     "key-pem",
+    "authorization",
+    "account-key",
 ];
 
 /// The text that users see instead of a secret.

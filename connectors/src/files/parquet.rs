@@ -1,7 +1,7 @@
 //! Parquet files, in local folders and in buckets.
 
 pub(crate) mod chunks;
-mod folders;
+pub(super) mod folders;
 pub(crate) mod footer;
 mod opening;
 mod projection;

@@ -182,6 +182,7 @@ where
         if refines {
             let has_fired = |k| self.slices.fired_windows.has_fired(k, hash, &key);
             let again: Vec<_> = (first..=last)
+                .filter(|k| !self.schedule.layout.repeats_previous(*k))
                 .filter(|k| *k < self.schedule.next_window || has_fired(*k))
                 .filter(|k| self.schedule.cleanup_time(*k) > self.schedule.watermark)
                 .map(|k| (k, hash, key.clone()))

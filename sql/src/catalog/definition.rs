@@ -8,12 +8,14 @@ use crate::options::Setting;
 use crate::parse::{ColumnSource, Object, Statement, TableDefinition};
 use crate::problem::{PlanResult, Problem, refuse};
 use crate::row::{types, zones};
+use crate::shown::script::has_literal_secret;
 use crate::tables::{Table, with_constant_metadata};
 use arrow::datatypes::{DataType, Fields, Schema};
 use datafusion_common::{Column, DFSchema};
 use datafusion_expr::Expr;
 use datafusion_sql::planner::{PlannerContext, SqlToRel};
 use datafusion_sql::sqlparser::ast;
+use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -60,7 +62,7 @@ impl Catalog {
         like.merge(definition, &*self.definition(&like.table)?)
     }
 
-    /// Returns a table with the options of a hint. Its uids have their names, but not their values, which may be secrets.
+    /// Returns a table with the options of a hint. Its uids have their names, and a hash of the values that aren't secret.
     pub(super) fn with_options(
         &mut self,
         path: &[String],
@@ -74,8 +76,13 @@ impl Catalog {
             options.iter().map(|option| (option.name.clone(), option.value.clone())),
         );
         let original = self.target(path, &[])?;
+        let public = values
+            .iter()
+            .filter(|(name, value)| !has_literal_secret(name, value, &self.connectors));
+        let hash =
+            Sha256::digest(Vec::from_iter(public.map(|(_, value)| value.as_str())).join("\0"));
         let name = format!(
-            "{} with {}",
+            "{} with {} {hash:.6x}",
             original.name,
             Vec::from_iter(values.keys().cloned()).join(" and ")
         );

@@ -4,6 +4,9 @@ use super::names::FullName;
 use super::{Catalog, CatalogTable, View};
 use crate::parse::{Object, TableDefinition};
 use crate::problem::{PlanResult, Problem, refuse};
+use crate::steps::tables_in;
+use datafusion_common::tree_node::TreeNode;
+use datafusion_expr::LogicalPlan;
 use std::sync::Arc;
 
 /// A name's meaning.
@@ -19,6 +22,8 @@ pub enum Named {
     /// A table, with its definition unless it is a file or a program's.
     Table(Arc<CatalogTable>, Option<Arc<TableDefinition>>),
     View(Arc<View>),
+    /// A view over this name, which has been dropped or altered since.
+    OutdatedView(String),
 }
 
 impl Catalog {
@@ -81,7 +86,7 @@ impl Catalog {
         let database = self.namespaces.database(path);
         let is_listed = |(name, entry): &(&FullName, &Entry)| {
             name.database == database
-                && (object == Object::Table || matches!(entry.named, Named::View(_)))
+                && (object == Object::Table || !matches!(entry.named, Named::Table(..)))
         };
         self.entries.iter().filter(is_listed).map(|(name, _)| name.table.clone()).collect()
     }
@@ -93,12 +98,31 @@ impl Catalog {
         self.insert(new, entry)
     }
 
+    /// A view has the plan of its query, so it would go on reading what a name has meant.
+    fn outdate_views_of(&mut self, gone: &Named, path: &[String]) {
+        for entry in self.entries.values_mut() {
+            let Named::View(view) = &entry.named else { continue };
+            let reads_it = match gone {
+                Named::Table(source, _) => tables_in(&view.0).iter().any(|read| Arc::ptr_eq(read, &source.table)),
+                Named::View(inner) => view.0.exists(|node| Ok(matches!(node, LogicalPlan::SubqueryAlias(alias) if *alias.input == inner.0))).unwrap_or(false),
+Named::OutdatedView(_) => false,
+            };
+            if reads_it {
+                entry.named = Named::OutdatedView(path.join("."));
+            }
+        }
+    }
+
     /// Forgets a name, and those within it. Earlier queries keep what it meant.
     pub fn forget(&mut self, object: Object, path: &[String]) -> PlanResult {
         match object {
             Object::Function => {}
             Object::Table | Object::View => {
-                self.entry(path)?;
+                let named = self.entry(path)?.named.clone();
+                if object == Object::View && matches!(named, Named::Table(..)) {
+                    refuse!("'{}' is a table; use DROP TABLE", path.join("."));
+                }
+                self.outdate_views_of(&named, path);
                 self.entries.remove(&self.namespaces.resolve(path));
             }
             Object::Database => {

@@ -8,6 +8,8 @@ use crate::plan::Plan;
 use crate::problem::{PlanResult, Problem, refuse};
 use crate::script::{Extensions, Reader, Script};
 use crate::settings::{CHECKPOINT_FOLDER, CHECKPOINT_INTERVAL, Edition};
+use crate::tables::Table;
+use std::sync::Arc;
 use tempfile::TempDir;
 use tidegate::config::Config;
 use tidegate::eprintln;
@@ -33,17 +35,18 @@ impl Arguments {
         let turns = in_turns(statements)?;
         let mut jobs = Vec::new();
         let mut problems = Vec::new();
+        let mut written = Vec::new();
         for turn in &turns {
             let script = read(turn)?;
             let is_last = jobs.len() + 1 == turns.len();
             let checked = script.plan(&reader, "", Edition::Present).and_then(|plan| {
                 if !is_last && !plan.ends() {
-                    refuse!("this query never ends, so the next one would never start; add a LIMIT, or paste the script into the shell, `tidegate sql`");
+                    refuse!("this query never ends, so the next one would never start; give a SELECT a LIMIT, or paste the script into the shell, `tidegate sql`");
                 }
                 if turns.len() > 1 && self.has_checkpoint_folder(&script)? {
                     refuse!("queries that run in turn can't resume from checkpoints; run them one by one, or without a folder of checkpoints");
                 }
-                Ok(())
+                check_new_targets(&plan, &mut written)
             });
             problems.extend(checked.err().map(|problem| turn[turn.len() - 1].locate(problem)));
             jobs.push(script);
@@ -168,6 +171,23 @@ impl Arguments {
         }
         Ok(())
     }
+}
+
+/// A sink refuses the files of an earlier job, which would end the script halfway.
+fn check_new_targets(plan: &Plan, written: &mut Vec<Arc<Table>>) -> PlanResult {
+    let targets = plan.inserts.iter().map(|(table, _)| table);
+    let is_used = |table: &&Arc<Table>| {
+        written.iter().any(|earlier| table.shares_files_with(earlier) && earlier.name == table.name)
+    };
+    if let Some(table) = targets.clone().find(is_used) {
+        refuse!(
+            "an earlier job of this script writes the files of '{}'; put its INSERTs next to each other",
+            table.name
+        );
+    }
+
+    written.extend(targets.cloned());
+    Ok(())
 }
 
 /// Returns the statements of each job. A `SELECT` is one, and so are the `INSERT`s between two of them.

@@ -54,14 +54,15 @@ fn with_numbers(values: Vec<Typed>) -> PlanResult<Vec<Typed>> {
     values.into_iter().map(convert).collect()
 }
 
-/// Gives a text the type of the number with which it is compared. Flink refuses that for `=`.
+/// Reads a text as a number if it is compared with one. Flink refuses that for `=`.
 fn text_as_number(values: Vec<Typed>) -> PlanResult<Vec<Typed>> {
     let Some(number) =
         values.iter().map(|value| value.data_type.clone()).find(DataType::is_numeric)
     else {
         return Ok(values);
     };
-    let number = if number.is_integer() { DataType::Int64 } else { DataType::Float64 };
+    // The text may have a fraction, and an integer may be too large for a float.
+    let number = if number.is_integer() { DataType::Decimal128(38, 18) } else { DataType::Float64 };
     values
         .into_iter()
         .map(

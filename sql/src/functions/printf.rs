@@ -76,6 +76,9 @@ impl Conversion {
             ("d", Value::Int(_)) => self.number(&plain),
             ("f", Value::Float(_) | Value::Decimal(_)) => match decimal::parse(&plain, places) {
                 Some(digits) => self.number(&decimal::show(digits, places)),
+                None if matches!(value, Value::Float(_)) && value.float().is_finite() => {
+                    self.number(&format!("{:.*}", places as usize, value.float()))
+                }
                 None => plain,
             },
             _ => return None,

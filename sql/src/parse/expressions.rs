@@ -23,6 +23,9 @@ pub fn rewrite(node: &mut Expr, functions: &[String], draws: &mut u64) -> PlanRe
             if ambient::is_public(&name_of(function))
                 && !functions.contains(&name_of(function)) =>
         {
+            if function.over.is_some() || function.filter.is_some() {
+                refuse!("{} is no aggregate; remove its OVER or FILTER", function.name);
+            }
             *draws += 1;
             let arguments = [vec![number(*draws)], values_of(arguments_of(function))].concat();
             Ok(Some(call(&format!("${}", name_of(function)), arguments)))

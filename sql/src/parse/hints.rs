@@ -35,7 +35,14 @@ impl WrittenHint {
     }
 
     pub fn options(&self) -> PlanResult<Option<Hint>> {
-        let Some(start) = self.text.to_ascii_uppercase().find("OPTIONS") else { return Ok(None) };
+        let text = self.text.to_ascii_uppercase();
+        let opens_list = |(start, word): &(usize, &str)| {
+            text[start + word.len()..].trim_start().starts_with('(')
+        };
+        let Some((start, _)) = text.match_indices("OPTIONS").find(opens_list) else {
+            return Ok(None);
+        };
+
         let dialect = Flink::new(0, None);
         let parser = Parser::new(&dialect).try_with_sql(&self.text[start..]);
         let options =

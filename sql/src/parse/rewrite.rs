@@ -200,6 +200,10 @@ impl VisitorMut for Rewrite {
         flow(self.relation(relation))
     }
 
+    fn pre_visit_expr(&mut self, node: &mut Expr) -> ControlFlow<Problem> {
+        flow(super::tuples::expand(node))
+    }
+
     fn post_visit_expr(&mut self, node: &mut Expr) -> ControlFlow<Problem> {
         flow(expressions::rewrite(node, &self.functions, &mut self.draws))
     }
@@ -289,6 +293,13 @@ fn title(expr: &Expr) -> String {
                 && let [value, data_type, ..] = &values_of(arguments_of(function))[..] =>
         {
             format!("CAST({} AS {})", title(value), data_type.to_string().trim_matches('\''))
+        }
+        // The parser has rearranged their arguments.
+        Expr::Function(function)
+            if let Some(name @ ("map" | "json_object" | "json_array" | "is_json")) =
+                name_of(function).strip_prefix('$') =>
+        {
+            name.to_uppercase()
         }
         other => other.to_string(),
     }

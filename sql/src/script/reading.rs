@@ -8,7 +8,7 @@ use crate::parse::{
     Command, Content, Insert, Like, Object, Path, Purpose, Statement, TableDefinition,
 };
 use crate::problem::{PlanResult, refuse};
-use crate::settings::{Settings, TIME_ZONE, translate};
+use crate::settings::{Settings, translate};
 use crate::shown::script::has_literal_secret;
 use crate::steps::Insertion;
 use datafusion_sql::sqlparser::ast::Query;
@@ -47,15 +47,18 @@ impl Script {
     fn read_settings(&mut self, statements: &[Statement]) {
         let runs = |statement: &Statement| statement.purpose().runs() && !statement.has_run;
         let first_query = statements.iter().position(runs).unwrap_or(usize::MAX);
-        let last_query = statements.iter().rposition(runs).unwrap_or(usize::MAX);
+        let last_report =
+            statements.iter().rposition(|statement| statement.purpose() == Purpose::Reports);
+        let last_query = statements.iter().rposition(runs).or(last_report).unwrap_or(usize::MAX);
 
         let mut options = Options::default();
         for (index, statement) in statements.iter().enumerate() {
             if statement.purpose() != Purpose::Sets {
                 continue;
             }
-            let applied = statement.parse(None).and_then(|command| match command {
-                Command::Set(setting) => self.set(setting, &mut options, index > first_query),
+            let earlier = (index > first_query).then(|| options.clone());
+            let mut applied = statement.parse(None).and_then(|command| match command {
+                Command::Set(setting) => self.set(setting, &mut options),
                 // At its end, a script only tidies up for the next one.
                 Command::Reset(name) if index < last_query => {
                     let name = name.as_deref().map(crate::settings::present_name);
@@ -64,6 +67,12 @@ impl Script {
                 }
                 _ => Ok(()),
             });
+            if let Some(earlier) = earlier {
+                applied = applied.and_then(|()| {
+                    Settings::new(options.clone())?.check_follows(&Settings::new(earlier)?)
+                });
+            }
+
             self.problems.extend(applied.err().map(|problem| statement.locate(problem)));
             if statement.has_run {
                 self.warnings.clear();
@@ -76,22 +85,11 @@ impl Script {
         }
     }
 
-    fn set(
-        &mut self,
-        mut setting: Setting,
-        options: &mut Options,
-        follows_query: bool,
-    ) -> PlanResult {
+    fn set(&mut self, mut setting: Setting, options: &mut Options) -> PlanResult {
         self.expand(std::slice::from_mut(&mut setting))?;
         let Some(setting) = translate(setting, &mut self.warnings)? else { return Ok(()) };
 
-        let alone = Settings::new(Options(vec![setting.clone()]))?;
-        if setting.name == TIME_ZONE
-            && follows_query
-            && alone.zone != Settings::new(options.clone())?.zone
-        {
-            refuse!(at: setting.position, "a job has only one time zone; set it before the first query");
-        }
+        Settings::new(Options(vec![setting.clone()]))?;
         options.0.push(setting);
         Ok(())
     }

@@ -74,6 +74,9 @@ impl Script {
         let (columns, table) = match &self.catalog.entry(path)?.named {
             Named::Table(table, _) => (table.schema.fields().clone(), Some(table)),
             Named::View(view) => (self.columns_of(&view.0)?, None),
+            Named::OutdatedView(changed) => {
+                return Err(crate::catalog::outdated(&path.join("."), changed));
+            }
         };
         let rows = columns.iter().map(|column| {
             let notes = table.map(|table| notes_on(table, column)).unwrap_or_default();

@@ -119,7 +119,6 @@ const IGNORED: &[&str] = &[
     "table.exec.sink.rowtime-inserter",
     "table.exec.sink.upsert-materialize*",
     "table.exec.sort.*",
-    "table.exec.source.cdc-events-duplicate",
     "table.exec.spill-compression.*",
     "table.exec.uid.*",
     "table.exec.window-agg.*",
@@ -140,6 +139,10 @@ pub fn translate(mut setting: Setting, warnings: &mut Vec<String>) -> PlanResult
     let of_job = KEYS.iter().map(|key| key.name).filter(|name| is_of_job(name));
     let applied: Vec<_> =
         of_job.chain([OF_QUERIES, RESTART_DETAILS, &["pipeline.name"]].concat()).collect();
+    // This is Flink's way to ask for the default.
+    if name.contains("parallelism") && setting.value == "-1" {
+        return Ok(None);
+    }
     if applied.contains(&name) {
         return Ok(Some(setting));
     }

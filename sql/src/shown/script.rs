@@ -4,7 +4,22 @@ use crate::options::Setting;
 use crate::options::is_listed;
 use crate::tables::Listed;
 use regex::{Captures, Regex};
+use std::sync::LazyLock;
 use tidegate::actors::cluster_client::secrets::{HIDDEN, hide_in_script};
+
+static ASSIGNMENT: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r#"(?:password|clientSecret)\s*=\s*["']*"#).expect("it is valid"));
+const SECRET_ENDINGS: [&str; 9] = [
+    "password",
+    "secret",
+    "secret-key",
+    "secret-access-key",
+    "token",
+    "user-info",
+    "key.pem",
+    "keystore.key",
+    "jaas.config",
+];
 
 /// Hides the values of the options that the parser has found, and of those in comments.
 pub fn without_secrets(text: &str, secrets: &[Setting], connectors: &[Listed]) -> String {
@@ -33,18 +48,14 @@ pub fn has_literal_secret(name: &str, value: &str, connectors: &[Listed]) -> boo
     let is_declared_secret =
         declared.any(|option| option.is_secret() && is_listed(name, &[option.name]));
     let name = name.to_lowercase();
-    let secret = if let Some((_, rest)) =
-        value.split_once("password=").or(value.split_once("clientSecret="))
-    {
-        rest.trim_start_matches(['"', '\''])
+    let secret = if let Some(found) = ASSIGNMENT.find(value) {
+        &value[found.end()..]
     } else if name.ends_with("jaas.config") && !value.contains('=') {
         // It only names a class, as for Amazon's IAM.
         ""
-    } else if is_declared_secret
-        || ["password", "secret", "token", "user-info", "key.pem", "keystore.key", "jaas.config"]
-            .iter()
-            .any(|word| name.ends_with(word))
-    {
+    } else if name.ends_with("authorization") || name.contains("account.key") {
+        value.rsplit(' ').next().unwrap_or(value)
+    } else if is_declared_secret || SECRET_ENDINGS.iter().any(|word| name.ends_with(word)) {
         value.rsplit(':').next().unwrap_or(value)
     } else {
         // The nodes of a cluster are several URLs.

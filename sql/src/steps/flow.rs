@@ -20,6 +20,8 @@ use std::collections::BTreeSet;
 pub struct Wanted {
     pub keys: Vec<Expr>,
     pub values: Vec<Expr>,
+    /// The values that decide, as a filter does, whether the step gives any rows.
+    pub deciding: Vec<Expr>,
     pub time: Option<Time>,
     pub reader: Reader,
     pub fine_times: Option<FineTimes>,
@@ -74,7 +76,7 @@ pub type Compiled = (Node, Vec<Id>);
 impl Planner<'_> {
     pub(super) fn flow(&mut self, relation: Relation, wanted: Wanted) -> PlanResult<Flow> {
         let Relation { uid, step, filters, traits, .. } = relation;
-        let Wanted { keys, values, time, reader, fine_times } = wanted;
+        let Wanted { keys, values, deciding, time, reader, fine_times } = wanted;
 
         let mut outputs = [&keys[..], &values].concat();
         let time = time.map(|Time { value, offset, lag }| {
@@ -93,7 +95,7 @@ impl Planner<'_> {
         let demand = Demand {
             uid,
             needed: ids_in(filters.iter().chain(&outputs)),
-            filtered: ids_in(&filters),
+            filtered: ids_in(filters.iter().chain(&deciding)),
             has_filters: !filters.is_empty(),
             reader: traits.changes.then_some(reader),
         };

@@ -2,7 +2,7 @@
 
 use super::columns::{Id, Role, among, arguments_of, conjuncts, ids_in, references, resolve};
 use super::edits::{Memory, of_kind};
-use super::flow::{Compiled, Demand, Time, Wanted, check_repeatable};
+use super::flow::{Compiled, Demand, Time, Wanted, check_repeatable, reads_ambient};
 use super::{Lasting, Planner, Relation, Step, Traits};
 use crate::calc::intervals::with_offset;
 use crate::functions::markers::AS_OF;
@@ -76,7 +76,8 @@ fn place(node: &logical_plan::Join, filters: Vec<Expr>, is_outer: [bool; 2]) -> 
         let columns = condition.column_refs();
         let has_all =
             |side: &Side| columns.iter().all(|column| inputs[*side].schema().has_column(column));
-        movable.iter().copied().find(has_all)
+        // Each pair of rows gets its own random number.
+        movable.iter().copied().find(has_all).filter(|_| !reads_ambient(condition))
     };
 
     for condition in on {
@@ -88,7 +89,9 @@ fn place(node: &logical_plan::Join, filters: Vec<Expr>, is_outer: [bool; 2]) -> 
     for condition in filters {
         match side_of(&condition) {
             Some(side) if !is_outer[side.other()] => placed.below[side].push(condition),
-            _ if is_outer == [false; 2] => placed.within.push(condition),
+            _ if is_outer == [false; 2] && !reads_ambient(&condition) => {
+                placed.within.push(condition)
+            }
             _ => placed.above.push(condition),
         }
     }

@@ -8,6 +8,7 @@ use crate::catalog::CatalogTable;
 use crate::operators::calc::EventTime;
 use crate::plan::{Node, Plan, Scan};
 use crate::problem::{PlanResult, refuse};
+use crate::settings::REPEATED_CHANGES;
 use crate::settings::{Edition, PARTITION_FOLDERS};
 use datafusion_common::Column;
 use datafusion_expr::Expr;
@@ -119,6 +120,12 @@ impl Planner<'_> {
     /// Refuses a query that would not recognise the old rows of a table without a key.
     fn check_versions(&self, source: &CatalogTable, ids: &[Id], demand: &Demand) -> PlanResult {
         let Some(reader) = &demand.reader else { return Ok(()) };
+        if self.settings.may_repeat_changes && source.table.key.is_empty() {
+            refuse!(
+                "'{REPEATED_CHANGES}' needs a PRIMARY KEY to recognise a repeated change; give '{}' one",
+                source.table.name
+            );
+        }
         let compared = if reader.usage == Use::Stores { &demand.needed } else { &demand.filtered };
 
         if let Some(column) =

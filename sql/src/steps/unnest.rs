@@ -1,7 +1,7 @@
 //! `UNNEST`, as a step that keeps the times of its rows.
 
 use super::columns::{Id, Role, among, arguments_of, ids_in, resolve};
-use super::flow::{Compiled, Demand, Wanted, check_repeatable};
+use super::flow::{Compiled, Demand, Wanted, check_repeatable, reads_ambient};
 use super::reader::Use;
 use super::{Planner, Relation, Step, Traits};
 use crate::functions::markers::{UNNEST, unnested_columns};
@@ -31,7 +31,11 @@ impl Planner<'_> {
         conditions: Vec<Expr>,
     ) -> PlanResult<Relation> {
         let is_of_input = |condition: &Expr| {
-            condition.column_refs().iter().all(|column| node.input.schema().has_column(column))
+            !reads_ambient(condition)
+                && condition
+                    .column_refs()
+                    .iter()
+                    .all(|column| node.input.schema().has_column(column))
         };
         let (below, above): (Vec<_>, Vec<_>) = conditions.into_iter().partition(is_of_input);
         let input = self.lower(&node.input, below)?;
@@ -105,8 +109,10 @@ impl Planner<'_> {
             &format!(" through {number} after ({})", self.names_of(&input.filters));
         reader.compared.extend(input.filters.iter().chain([&collection]).cloned());
 
+        let mut deciding = self.sources(&among(&columns, &demand.filtered));
+        deciding.push(collection.clone());
         let values = [vec![collection], self.sources(&columns)].concat();
-        let flow = self.flow(input, Wanted { values, reader, ..Wanted::default() })?;
+        let flow = self.flow(input, Wanted { values, deciding, reader, ..Wanted::default() })?;
         let mut unnest = Unnest::default();
         unnest.shape = shape;
         Ok((Node::Unnest(flow, unnest), [elements, columns].concat()))

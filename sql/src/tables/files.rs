@@ -3,6 +3,7 @@
 use super::avro_schema::ReadWith;
 use super::connector::{Abilities, Declaration, Listed, Reads, TableConnector, Writing};
 use super::declared::declare_options;
+use super::folders::FolderColumn;
 use super::format::{Format, Kind};
 use super::source::{Matching, Reading};
 use super::{Accepts, Rows, Table, avro_schema, inference, sink};
@@ -130,7 +131,13 @@ impl Files {
         declared.check_options(&of_format)?;
         let outage_timeout = declared.outage_timeout()?;
 
-        let Declaration { options, partitions, .. } = declared;
+        let Declaration { options, mut partitions, table, .. } = declared;
+        // Files need a column, so these stay flat.
+        if table.physical().iter().all(|column| partitions.contains(table.columns[*column].name()))
+        {
+            partitions = &[];
+        }
+
         if let (Kind::Avro | Kind::Parquet, Some(option)) =
             (format.kind, options.get(ENCODING).or(options.get(RECORD_SIZE)))
         {
@@ -158,6 +165,28 @@ impl Files {
 
     pub fn is_partitioned(&self) -> bool {
         !self.partitions.is_empty()
+    }
+
+    /// Returns the columns that its reader must take from folders. Parquet's does so by itself.
+    pub(super) fn folder_columns(&self, reading: &Reading<'_>) -> Vec<FolderColumn> {
+        let table = reading.table;
+        let inside = self.read_from_files(table);
+        let outside = table.physical().into_iter().filter(|column| !inside.contains(column));
+        outside
+            .map(|column| FolderColumn {
+                field: table.columns[column].clone(),
+                index: reading.index_of(column),
+                value: Default::default(),
+            })
+            .collect()
+    }
+
+    fn read_from_files(&self, table: &Table) -> Vec<usize> {
+        let mut columns = table.physical();
+        if self.format.kind != Kind::Parquet {
+            columns.retain(|column| !self.partitions.contains(table.columns[*column].name()));
+        }
+        columns
     }
 
     /// Returns `true` if some of its files may be those that another table writes.
@@ -188,7 +217,8 @@ impl Files {
                 self.encoding.as_deref(),
                 self.skipped_lines as usize,
                 format,
-                table,
+                &table.name,
+                layout.names,
             )?;
         }
 
@@ -251,9 +281,9 @@ impl TableConnector for Files {
             Kind::Avro if self.monitor_interval.is_some() => {
                 refuse!("Avro files can't be followed; remove 'source.monitor-interval'")
             }
-            kind if self.is_partitioned() && kind != Kind::Parquet => refuse!(
-                "only Parquet takes columns from the names of folders; remove PARTITIONED BY"
-            ),
+            Kind::Raw if self.is_partitioned() => {
+                refuse!("the format 'raw' takes no columns from folders; remove PARTITIONED BY")
+            }
             _ => Ok(()),
         }
     }
@@ -267,7 +297,7 @@ impl TableConnector for Files {
         if rules.typing == Typing::Inferred && reading.columns.len() == table.columns.len() {
             rules.typing = Typing::InferredAndWhole;
         }
-        let layout = |matching| reading.layout(&table.physical(), &rules, matching);
+        let layout = |matching| reading.layout(&self.read_from_files(table), &rules, matching);
 
         Ok(match format.kind {
             Kind::Csv => {
@@ -317,12 +347,6 @@ impl TableConnector for Files {
         let folders: Vec<_> = partitions.iter().map(|column| folder_of(table, *column)).collect();
         let inside: Vec<_> =
             table.physical().into_iter().filter(|column| !partitions.contains(column)).collect();
-        let Some(&first) = inside.first() else {
-            refuse!(
-                "the files of '{}' would have no column; remove one from PARTITIONED BY",
-                table.name
-            );
-        };
         let columns = table.fields(&inside);
 
         let (layout, rows) = match format.kind {
@@ -340,6 +364,7 @@ impl TableConnector for Files {
                 let sink = FileSink::csv(path)
                     .header(format.has_header.unwrap_or(false))
                     .delimiter(format.delimiter.unwrap_or(b','))
+                    .quote_comments(format.has_comments()?)
                     .escape_formulas(self.escapes_formulas);
                 self.add_sink(records, sink, folders)
             }
@@ -363,7 +388,7 @@ impl TableConnector for Files {
             Kind::Raw => {
                 check_one_text(table, &columns)?;
                 let sink = FileSink::lines_with(path, move |row: &TableRow, out| {
-                    out.write_all(row.values[first].bytes())
+                    out.write_all(row.values[inside[0]].bytes())
                 });
                 self.add_sink(records, sink, folders)
             }

@@ -138,6 +138,13 @@ const KAFKA: &[Rule] = &[
         ],
         Ignored,
     ),
+    (
+        &["properties.ssl.protocol", "properties.ssl.enabled.protocols"],
+        Only(
+            &["TLS", "TLSv1.2", "TLSv1.2,TLSv1.3"],
+            "OpenSSL takes the newest version that the broker offers; restrict it there",
+        ),
+    ),
     (&["properties.cleanup.policy", "properties.metadata.max.idle.ms"], Ignored),
 ];
 

@@ -204,13 +204,17 @@ impl Format {
         Ok(numbers)
     }
 
+    pub fn has_comments(&self) -> PlanResult<bool> {
+        Ok(self.read(COMMENTS, Setting::flag)? == Some(true))
+    }
+
     /// Returns the reader of CSV, if an option makes it differ from the usual one.
     pub fn csv_dialect(&self) -> PlanResult<Option<Csv<TableRow>>> {
         let mut csv = self.read(ESCAPE, delimiter)?.map(|escape| Csv::default().escape(escape));
         if self.read(NO_QUOTES, Setting::flag)? == Some(true) {
             csv = Some(csv.unwrap_or_default().quoting(false));
         }
-        if self.read(COMMENTS, Setting::flag)? == Some(true) {
+        if self.has_comments()? {
             csv = Some(csv.unwrap_or_default().comments(true));
         }
         // Columns convert their numbers themselves. This only ends the reader's doubt about them.

@@ -1,5 +1,6 @@
 //! Runs a connector's source with the columns of a table, and gives each row its origin.
 
+use super::folders::FolderColumn;
 use super::{Metadata, Rows, Table};
 use crate::problem::PlanResult;
 use crate::row::layout::{KeyRow, Layout, Rules, TableRow};
@@ -112,10 +113,16 @@ impl<'a> Reading<'a> {
             .filter_map(|metadata| Some((self.index_of(metadata.column)?, metadata.zone)))
             .collect();
 
+        let folders = self
+            .table
+            .connector_as::<super::files::Files>()
+            .map(|files| files.folder_columns(self));
+
         let source = TableSource {
             inner,
             layout,
             times,
+            folders: folders.unwrap_or_default(),
             stop: self.stop.clone(),
             is_awaited: self.is_awaited,
             key: self.table.key_names().join(", "),
@@ -214,6 +221,7 @@ struct TableSource<S> {
     layout: &'static Layout,
     /// The places in a row that get the time of its record.
     times: Vec<(usize, LocalZone)>,
+    folders: Vec<FolderColumn>,
     stop: Stop,
     is_awaited: bool,
     /// The columns of the declared primary key.
@@ -238,6 +246,7 @@ impl<S: Source<Item: IntoChange>> Source for TableSource<S> {
         let inner = self.layout.during(|| self.inner.open(context))?;
         let labels = Labels {
             times: self.times.clone(),
+            folders: self.folders.clone(),
             origin: context.origin(),
             input_number: 0,
             input: Arc::default(),
@@ -340,17 +349,21 @@ impl<R: SourceReader<Item: IntoChange>> SourceReader for TableReader<R> {
 /// The values that a row gets from the place at which it was read.
 struct Labels {
     times: Vec<(usize, LocalZone)>,
+    folders: Vec<FolderColumn>,
     origin: RecordOrigin,
     input_number: u64,
     input: Arc<KeptOrigin>,
 }
 
 impl Labels {
-    fn add_to(&mut self, change: &mut RowChange, at: Timestamp) {
+    fn add_to(&mut self, change: &mut RowChange, at: Timestamp) -> Result {
         if let Some((input_number, position)) = self.origin.position() {
             if input_number != self.input_number {
                 self.input_number = input_number;
                 self.input = Arc::new(self.origin.keep());
+                if let Some(file) = self.origin.file() {
+                    self.folders.iter_mut().try_for_each(|column| column.enter(&file))?;
+                }
             }
             change.origin = Some(Origin { input: self.input.clone(), position });
         }
@@ -360,7 +373,13 @@ impl Labels {
             self.times.iter().for_each(|(index, zone)| {
                 row[*index] = zones::to_local(&Value::Time(at.0.max(0)), *zone)
             });
+            for FolderColumn { index, value, .. } in &self.folders {
+                if let Some(index) = index {
+                    row[*index] = value.clone();
+                }
+            }
         }
+        Ok(())
     }
 }
 
@@ -373,7 +392,7 @@ struct Labelling<'a, C> {
 impl<T: IntoChange, C: Collector<RowChange>> Collector<T> for Labelling<'_, C> {
     fn collect(&mut self, at: Timestamp, record: T) -> Result {
         let mut change = record.into_change()?;
-        self.labels.add_to(&mut change, at);
+        self.labels.add_to(&mut change, at)?;
         self.out.collect(at, change)
     }
 

@@ -77,6 +77,7 @@ impl<F: BlockFormat> BlockReader<F> {
         if let Some(fetched) = &self.current {
             split.block = fetched.start;
             self.bad.enter(&file);
+            self.origin.set_file(split.path().into());
             self.origin.enter(move |record, _| format!("{file}:{record}"));
         } else if let Some(reason) = self.first_reason.take()
             && !split.has_good_record

@@ -13,7 +13,7 @@ use std::path::Path;
 const LEAST_MILLIS: u64 = 100_000_000_000;
 
 /// Returns the name and the value of each such folder above a file, the outermost first.
-pub(super) fn partitions_of(file: &Path) -> Vec<(String, Option<String>)> {
+pub fn partitions_of(file: &Path) -> Vec<(String, Option<String>)> {
     let folders = file.parent().into_iter().flatten();
     let pairs = folders.filter_map(|folder| folder.to_str()?.split_once('='));
     pairs

@@ -89,6 +89,13 @@ impl FileSink<CsvOut> {
         self.encode = self.encode.escape_formulas(escapes);
         self
     }
+
+    /// Puts quotes around the values that a reader would take for comments.
+    #[doc(hidden)]
+    pub fn quote_comments(mut self, quotes: bool) -> Self {
+        self.encode.comment = quotes.then_some(b'#');
+        self
+    }
 }
 
 #[cfg(feature = "avro")]

@@ -185,6 +185,7 @@ impl<F: Format> FileReader<F> {
 
         let mark = mark.clone();
         let lines = self.lines.clone();
+        self.origin.set_file(mark.path.clone());
         self.origin.enter(move |line, offset| lines.describe(&mark, line, offset));
     }
 

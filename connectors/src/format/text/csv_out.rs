@@ -19,6 +19,8 @@ pub struct CsvOut {
     header: bool,
     delimiter: u8,
     escapes_formulas: bool,
+    /// The character with which the comments of its readers begin. A value that has it gets quotes.
+    pub(crate) comment: Option<u8>,
     /// `true` if the current file has its header.
     headed: bool,
     buffer: RowBuffer,
@@ -31,6 +33,7 @@ impl Default for CsvOut {
             header: true,
             delimiter: b',',
             escapes_formulas: false,
+            comment: None,
             headed: false,
             buffer: RowBuffer::default(),
             writer: None,
@@ -40,8 +43,8 @@ impl Default for CsvOut {
 
 impl Clone for CsvOut {
     fn clone(&self) -> Self {
-        let CsvOut { header, delimiter, escapes_formulas, .. } = *self;
-        CsvOut { header, delimiter, escapes_formulas, ..CsvOut::default() }
+        let CsvOut { header, delimiter, escapes_formulas, comment, .. } = *self;
+        CsvOut { header, delimiter, escapes_formulas, comment, ..CsvOut::default() }
     }
 }
 
@@ -120,7 +123,8 @@ impl CsvOut {
     fn escape(&self, rows: &[u8], out: &mut Vec<u8>) -> csv::Result<()> {
         let reader =
             ReaderBuilder::new().has_headers(false).delimiter(self.delimiter).from_reader(rows);
-        let mut writer = WriterBuilder::new().delimiter(self.delimiter).from_writer(out);
+        let mut writer =
+            WriterBuilder::new().comment(self.comment).delimiter(self.delimiter).from_writer(out);
 
         for row in reader.into_byte_records() {
             let row = row?;
@@ -152,6 +156,7 @@ impl<T: Serialize + 'static> Encode<T> for CsvOut {
             None => {
                 // The writer's own headers can't name the fields of nested structs.
                 let mut writer = WriterBuilder::new()
+                    .comment(self.comment)
                     .has_headers(false)
                     .delimiter(self.delimiter)
                     .from_writer(self.buffer.clone());

@@ -33,6 +33,9 @@ where
         C: Collector<Windowed<K, A::Out>>,
     {
         for k in windows {
+            if self.schedule.layout.repeats_previous(k) {
+                continue;
+            }
             let fired =
                 k < self.schedule.next_window || self.slices.fired_windows.has_fired(k, hash, key);
             // An unfired window emits the record at its end. A dropped one may lack slices.

@@ -129,6 +129,18 @@ fn assigned(spec: AlignedWindows, at: i64) -> Vec<(i64, i64)> {
 }
 
 #[test]
+fn a_late_record_refines_each_window_once_around_a_skipped_hour() {
+    let spec = Cumulative::event_time(span(1), span(DAY)).in_zone("America/New_York");
+    let at = millis("2024-03-10T06:00Z");
+    let mut harness = counting(spec, (3 * DAY * TICK) as u64);
+    harness.watermark(at + DAY * TICK).unwrap();
+
+    harness.push(at, 1).unwrap();
+    let windows = results(&mut harness).into_iter().map(|(start, end, ..)| (start, end));
+    assert_eq!(Vec::from_iter(windows), assigned(spec, at));
+}
+
+#[test]
 fn months_have_the_lengths_of_the_calendar() {
     for (spec, start, end) in [
         (Tumbling::months(1), "2024-02-01T00:00Z", "2024-03-01T00:00Z"),

@@ -65,9 +65,10 @@ fn planned(settings: &str, query: &str) -> ([u32; 2], i64) {
         CREATE VIEW pairs AS SELECT b.n FROM e JOIN counts a ON e.k = a.k JOIN counts b ON a.n = b.k;
         {query}"
     );
-    let script = Script::read(&text, Extensions::default()).unwrap();
+    let script =
+        Script::read(&crate::parse::split(&text).unwrap(), &text, Extensions::default()).unwrap();
     let plan = script
-        .plan(&Reader::Terminal { has_checkpoints: false }, "", crate::settings::JoinPlan::ByKeys)
+        .plan(&Reader::Terminal { has_checkpoints: false }, "", crate::settings::Edition::Present)
         .unwrap();
 
     let (input, timing) = match *plan.select.unwrap().flow.node {

@@ -141,6 +141,11 @@ impl FieldOptions<'_> {
             ("date.birthday", []) => {
                 return Ok(self.near_now(time_type, -65 * 365 * DAY..=-18 * 366 * DAY));
             }
+            ("date.birthday", [least, most]) => {
+                let [least, most] = [number::<u8>(least)?, number(most)?]
+                    .map(|age| -i64::from(age) * 1461 * DAY / 4);
+                return Ok(self.near_now(time_type, most.min(least)..=least));
+            }
             ("number.numberbetween", [min, max]) => return between(min, max),
             ("number.randomdouble", [places, min, max]) => {
                 return fraction(number(places)?, number(min)?, number(max)?);

@@ -4,7 +4,6 @@ use super::values::{of_cell, of_cells};
 use super::{Inferred, SAMPLE_ROWS, first_records, is_pipe};
 use crate::problem::{PlanResult, Problem, refuse};
 use crate::row::text;
-use crate::tables::Table;
 use crate::tables::format::Format;
 use arrow::datatypes::DataType;
 use csv::StringRecord;
@@ -19,7 +18,8 @@ pub fn check_header(
     encoding: Option<&str>,
     skipped: usize,
     format: &Format,
-    table: &Table,
+    table: &str,
+    columns: &[&str],
 ) -> PlanResult {
     // The source reports a missing file.
     let files = if is_pipe(path) {
@@ -31,17 +31,15 @@ pub fn check_header(
     let Some(header) = records.first() else { return Ok(()) };
 
     let is_missing =
-        |name: &&String| !header.iter().any(|field| field.trim().eq_ignore_ascii_case(name));
-    let missing: Vec<_> =
-        table.columns.iter().map(|column| column.name()).filter(is_missing).collect();
-    let is_row = 2 * missing.len() > table.columns.len()
-        || format.rules.ignores_errors && header.len() == table.columns.len();
+        |name: &&&str| !header.iter().any(|field| field.trim().eq_ignore_ascii_case(name));
+    let missing: Vec<_> = columns.iter().filter(is_missing).collect();
+    let is_row = 2 * missing.len() > columns.len()
+        || format.rules.ignores_errors && header.len() == columns.len();
 
     if let Some(name) = missing.first().filter(|_| !is_row) {
         let unknown = Problem::unknown("column", name, header);
         refuse!(
-            "the header of {path} doesn't fit '{}': {unknown} (without a header, set 'csv.header' = 'false')",
-            table.name
+            "the header of {path} doesn't fit '{table}': {unknown} (without a header, set 'csv.header' = 'false')"
         );
     }
     Ok(())

@@ -76,6 +76,10 @@ impl Envelopes {
         })
     }
 
+    fn has_placeholder(&self, row: &Value) -> bool {
+        self.columns.iter().flatten().any(|index| row.items()[*index].bytes() == PLACEHOLDER)
+    }
+
     fn open(&mut self, envelope: &[Value], record: &ConsumerRecord<'_>) -> Decoded<RowChange> {
         let [before, after, operation, source, ingested] = envelope else {
             unreachable!("the layout has these")
@@ -98,11 +102,18 @@ impl Envelopes {
             }
             _ => return Decoded::Invalid("expected the op 'r', 'c', 'u' or 'd'".to_owned()),
         };
-        let is_whole = |row: &&Value| {
-            !row.is_null() && row.items().iter().all(|value| value.bytes() != PLACEHOLDER)
-        };
+        let needs_only_key = self.has_key && versions[1].is_none();
+        let is_whole =
+            |row: &&Value| !row.is_null() && (needs_only_key || !self.has_placeholder(row));
         if !versions.iter().flatten().all(is_whole) {
-            return Decoded::Invalid("it lacks the whole row in 'before' or 'after'; set the table's REPLICA IDENTITY to FULL, or declare its PRIMARY KEY".to_owned());
+            let way_out = if self.has_key {
+                "read no METADATA of the envelope"
+            } else {
+                "declare its PRIMARY KEY"
+            };
+            return Decoded::Invalid(format!(
+                "it lacks the whole row in 'before' or 'after'; set the table's REPLICA IDENTITY to FULL, or {way_out}"
+            ));
         }
 
         let of_metadata = |metadata: &MetadataColumn| match metadata.content {

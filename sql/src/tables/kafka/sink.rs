@@ -37,7 +37,11 @@ impl Kafka {
         Writing { table, rows, skipped, .. }: Writing<'_>,
     ) -> PlanResult<SinkHandle> {
         for format in self.key.iter().map(|(format, _)| format).chain([&self.value]) {
-            format.check_writable(&[])?;
+            format.check_writable(&[
+                "csv.allow-comments",
+                "key.csv.allow-comments",
+                "value.csv.allow-comments",
+            ])?;
         }
 
         let (layout, rows) = match self.value.kind {
