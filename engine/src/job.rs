@@ -145,11 +145,17 @@ impl Job {
         self.is_earlier_plan
     }
 
-    /// Returns `true` if fewer operators of its earlier plan have other parameters in a checkpoint.
+    /// Returns `true` if fewer operators of its earlier plan have other parameters in a checkpoint. In a tie, the plan
+    /// of which the checkpoint knows more operators wins.
     #[doc(hidden)]
     pub fn needs_earlier_plan(&self, restored: &RestoredJob) -> bool {
         let misfits = |job: &Job| job.resumption.count_misfits(&job.graph, restored);
-        self.earlier_plan().is_some_and(|earlier| misfits(earlier) < misfits(self))
+        let known = |job: &Job| {
+            let uids = job.operators.iter().filter_map(|operator| operator.uid.as_deref());
+            uids.filter(|uid| restored.parameters_of(uid).is_some()).count()
+        };
+        let distance = |job| (misfits(job), std::cmp::Reverse(known(job)));
+        self.earlier_plan().is_some_and(|earlier| distance(earlier) < distance(self))
     }
 
     /// Locks the outputs of all sinks for one run of the job, or none of them.

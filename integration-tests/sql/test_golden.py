@@ -140,7 +140,7 @@ class Golden(unittest.TestCase):
         # A sink's state names its folder, so the path must be the same in each checkout.
         target = Path("target/golden-flat-files")
         shutil.rmtree(ROOT / target, ignore_errors=True)
-        self.addCleanup(shutil.rmtree, ROOT / target)
+        self.addCleanup(shutil.rmtree, ROOT / target, ignore_errors=True)
         inserts = "".join(
             f"CREATE TABLE {name} (k STRING, v BIGINT) PARTITIONED BY (k) {files(target / name, name)}"
             f"INSERT INTO {name} SELECT k, v FROM e WHERE v > 4;"
