@@ -105,6 +105,7 @@ class Names(Refusing):
             "CREATE TABLE u (m AS n * 10) WITH ('fields.n.end' = '4') LIKE t; SELECT sum(m) FROM u": 100,
             "CREATE TABLE u (m AS 1) LIKE t; CREATE TABLE v (m AS 2) LIKE u (OVERWRITING GENERATED); SELECT sum(m) FROM v": 6,
             f"CREATE TABLE u {files(saved('9', 'a.csv'), 'csv')[:-1]} LIKE t (EXCLUDING ALL); SELECT n FROM u": 9,
+            "CREATE VIEW a AS SELECT 1; CREATE VIEW b AS SELECT 1; CREATE VIEW c AS SELECT * FROM b; DROP VIEW a; SELECT * FROM c": 1,
             "ALTER TABLE t SET ('fields.n.end' = '4'); ALTER TABLE t ADD m AS -n; ALTER TABLE t RENAME TO u; SELECT sum(m) FROM u": -10,
             "SELECT sum(t.n) FROM t /*+ OPTIONS('fields.n.start' = '3') */ JOIN t u ON t.n = u.n + 2": 3,
         }.items():
@@ -121,7 +122,7 @@ class Names(Refusing):
             f"CREATE DATABASE d; {numbers('d.t')} DROP DATABASE d CASCADE; SELECT * FROM d.t": "no such database",
             f"{OUT} INSERT OVERWRITE o VALUES (1)": "can't replace",
             f"{T} DROP VIEW t": "use DROP TABLE",
-            f"{T} CREATE VIEW v AS SELECT * FROM t; ALTER TABLE t ADD m AS 1; SELECT * FROM v": "create it again",
+            f"{T} CREATE VIEW v AS SELECT * FROM t /*+ OPTIONS('fields.n.end' = '4') */; ALTER TABLE t ADD m AS 1; SELECT * FROM v": "create it again",
             "CREATE VIEW v AS SELECT 1; CREATE VIEW w AS SELECT * FROM v; DROP VIEW v; DESCRIBE w": "'w' reads 'v'",
             "USE nowhere": "unknown database",
             "CREATE CATALOG c; DROP CATALOG c; USE CATALOG c": "unknown catalog",

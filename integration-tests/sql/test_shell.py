@@ -39,9 +39,11 @@ class Shell(unittest.TestCase):
     def test_declarations_outlast_errors_and_interrupted_queries(self) -> None:
         self.start("-i", saved(T))
         self.paste(f"-- It's a tutorial;\n{ENDLESS}\nSELECT sum(n) * 111\nFROM t;", "666", "sql> ")
+        self.type("SELECT 40 + 4;\rSELECT\r50 + 5;\r", "44\r", "55\r", "sql> ")
         self.type("SELECT n,\r", "...> ")
         self.type("nn FROM e;\r", "error: line 2, column 1: unknown column 'nn'", "sql> ")
 
+        self.paste("SELECT 1 / (n - 1) FROM t; DROP TABLE e;", "error: ", "sql> ")
         self.type("SELECT n * 1001 FROM e;\r", "77077")
         self.type("\x03", "sql> ")
         self.paste(f"{OUT} BEGIN STATEMENT SET; INSERT INTO o VALUES (5); INSERT INTO o VALUES (5); END;", "+I[5]", "+I[5]", "sql> ")

@@ -22,6 +22,7 @@ use crate::row::zones;
 use crate::tables::{Listed, Table, inference};
 use arrow::datatypes::{DataType, Schema, SchemaRef};
 use datafusion_common::config::ConfigOptions;
+use datafusion_common::tree_node::TreeNode;
 use datafusion_common::{Column, DataFusionError, TableReference};
 use datafusion_expr::planner::{ContextProvider, ExprPlanner, RelationPlanner};
 use datafusion_expr::{
@@ -33,8 +34,9 @@ use datafusion_sql::sqlparser::ast::{self, Query};
 use entries::Entry;
 use names::{FullName, Namespaces};
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
+use tidegate_engine::sync::Mutex;
 
 /// A table as queries see it.
 pub struct CatalogTable {
@@ -73,15 +75,19 @@ impl TableSource for CatalogTable {
 }
 
 /// The query of a `CREATE VIEW`.
-pub struct View(pub LogicalPlan);
+pub struct View {
+    pub plan: LogicalPlan,
+    /// The names that it uses, also through other views.
+    reads: BTreeSet<FullName>,
+}
 
 impl TableSource for View {
     fn schema(&self) -> SchemaRef {
-        self.0.schema().inner().clone()
+        self.plan.schema().inner().clone()
     }
 
     fn get_logical_plan(&self) -> Option<Cow<'_, LogicalPlan>> {
-        Some(Cow::Borrowed(&self.0))
+        Some(Cow::Borrowed(&self.plan))
     }
 }
 
@@ -95,8 +101,10 @@ pub struct Catalog {
     by_uid: BTreeMap<String, Weak<Table>>,
     /// The tables with hints, by the name of their original and by those options.
     variants: BTreeMap<(String, BTreeMap<String, String>), Arc<CatalogTable>>,
-    /// Those of the query that is being planned.
+    /// The variants in the query that is being planned.
     hinted: Vec<Arc<CatalogTable>>,
+    /// The names that the planner has asked for in that query.
+    used: Mutex<BTreeSet<FullName>>,
     rewrite: Rewrite,
     options: ConfigOptions,
     planners: [Arc<dyn ExprPlanner>; 1],
@@ -120,6 +128,7 @@ impl Catalog {
             by_uid: BTreeMap::new(),
             variants: BTreeMap::new(),
             hinted: Vec::new(),
+            used: Mutex::default(),
             connectors,
             functions,
             options,
@@ -172,7 +181,7 @@ impl Catalog {
             plan = LogicalPlanBuilder::from(plan).project(renamed)?.build()?;
         }
 
-        let named = Named::View(Arc::new(View(plan)));
+        let named = Named::View(Arc::new(View { plan, reads: self.used.lock().clone() }));
         self.insert(path, Entry { named, declaration: Some(statement.text.clone()) })
     }
 
@@ -186,6 +195,7 @@ impl Catalog {
         }
 
         files.iter().try_for_each(|file| self.sample(&file.value))?;
+        *self.used.lock() = hinted.iter().map(|(path, _)| self.namespaces.resolve(path)).collect();
         self.hinted = hinted
             .iter()
             .map(|(path, options)| self.with_options(path, options))
@@ -218,6 +228,17 @@ impl Catalog {
     }
 }
 
+pub fn tables_in(query: &LogicalPlan) -> Vec<Arc<Table>> {
+    let mut tables = Vec::new();
+    _ = query.exists(|node| {
+        if let LogicalPlan::TableScan(scan) = node {
+            tables.push(CatalogTable::of(scan).table.clone());
+        }
+        Ok(false)
+    });
+    tables
+}
+
 pub fn outdated(view: &str, changed: &str) -> Problem {
     Problem::new(format_args!("the view '{view}' reads '{changed}', which has been altered or dropped since; DROP the view, and create it again")).near(view)
 }
@@ -231,8 +252,13 @@ impl ContextProvider for Catalog {
         if let Some(table) = index.and_then(|index| self.hinted.get(index)) {
             return Ok(table.clone());
         }
+
+        self.used.lock().insert(self.namespaces.resolve(&name.to_vec()));
         match &self.entry(&name.to_vec())?.named {
-            Named::View(view) => Ok(view.clone()),
+            Named::View(view) => {
+                self.used.lock().extend(view.reads.iter().cloned());
+                Ok(view.clone())
+            }
             Named::Table(table, _) => Ok(table.clone()),
             Named::OutdatedView(changed) => Err(outdated(name.table(), changed).into()),
         }

@@ -33,6 +33,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use typed::Typed;
 
+/// The functions whose calls have a special syntax.
+pub const JSON_FORMS: [&str; 7] = [
+    "json_value",
+    "json_query",
+    "json_exists",
+    "json_object",
+    "json_array",
+    "json_objectagg",
+    "json_arrayagg",
+];
+
 /// Checks the arguments of a call, and returns its expression.
 pub type Binder = Arc<dyn Fn(Vec<Typed>) -> PlanResult<Typed> + Send + Sync>;
 
@@ -109,7 +120,7 @@ impl Functions {
         let special = ambient::FUNCTIONS
             .map(|name| &name[1..])
             .into_iter()
-            .chain(crate::parse::json::FUNCTIONS)
+            .chain(JSON_FORMS)
             .chain(["overlay"]);
         self.names()
             .into_iter()

@@ -15,6 +15,7 @@ mod unnest;
 mod windows;
 
 pub use command::{Command, Content, Insert, Object, Shown};
+pub use datafusion_sql::sqlparser::ast::Query;
 pub use hints::Hint;
 pub use like::Like;
 pub use nodes::{text, values_of};

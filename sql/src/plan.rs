@@ -73,7 +73,7 @@ pub struct Scan {
     pub readers: usize,
     /// One of them is an [`Node::AwaitedScan`].
     pub is_awaited: bool,
-    /// Those of its readers, if they get its changes without a step that has state.
+    /// The parameters of its readers, if they get its changes without a step that has state.
     pub parameters: StateParameters,
 }
 

@@ -3,15 +3,15 @@
 mod reading;
 mod reports;
 
-use crate::catalog::{Catalog, CatalogTable};
+use crate::catalog::{Catalog, CatalogTable, tables_in};
 use crate::functions::Functions;
 use crate::options::{Options, Setting};
 use crate::parse::Statement;
 use crate::plan::Plan;
 use crate::problem::{PlanResult, Problem, refuse};
 use crate::settings::{Edition, Settings};
-use crate::shown::script::without_secrets;
-use crate::steps::{Insertion, Planner, Query, Wish, tables_in};
+use crate::steps::{Insertion, Planner, Query, Wish};
+use crate::tables::secrets::without_secrets;
 use crate::tables::{CONNECTORS, Listed, Table};
 use arrow::datatypes::Fields;
 use std::sync::Arc;

@@ -39,7 +39,7 @@ const OF_QUERIES: &[&str] = &[
 /// The defaults by which a script is planned. Saved state may fit only those that wrote it.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Edition {
-    /// As in version 0.1.1: joins as they are written, and files without folders for their partitions.
+    /// The plans of version 0.1.1: joins as they are written, and files without folders for their partitions.
     First,
     Present,
 }

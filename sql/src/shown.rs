@@ -1,7 +1,6 @@
 //! Shows a job on its dashboard in the terms of its script. No result depends on this.
 
 pub mod explanation;
-pub mod script;
 pub mod state;
 
 /// The dashboard's advice for programs in Rust, and that for a script.

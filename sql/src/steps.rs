@@ -24,7 +24,7 @@ mod unnest;
 mod window;
 
 pub use clauses::{interval, with_plain_windows};
-pub use output::{Insertion, Wish, tables_in};
+pub use output::{Insertion, Wish};
 
 use crate::catalog::{Catalog, CatalogTable};
 use crate::operators::stateful::Timing;

@@ -20,6 +20,7 @@ mod postgres;
 mod print;
 mod raw;
 mod redis;
+pub mod secrets;
 mod sink;
 pub mod source;
 pub mod watermarks;
@@ -66,7 +67,7 @@ pub struct Table {
     pub name: String,
     /// All but the computed columns.
     pub columns: Fields,
-    /// The same with their time zones.
+    /// The columns with their time zones.
     pub query_columns: Fields,
     /// The reason why it has no connector.
     pub problem: Option<Problem>,
@@ -78,8 +79,8 @@ pub struct Table {
     metadata: Vec<MetadataColumn>,
     declared_times: Vec<types::DeclaredTime>,
     connector: Box<dyn TableConnector>,
-    /// Its topic, or its name in a database.
-    remote_name: Option<String>,
+    /// Its path, its topic, or its name in a database.
+    pub remote_name: Option<String>,
     /// Warnings about inferred types, each with the column that it concerns, or none for the whole file.
     doubts: Vec<(Option<usize>, String)>,
 }
@@ -171,7 +172,7 @@ impl Table {
         let mut options = flink_options::translate(&self.name, listed, written.0, warnings)?;
         options.0.splice(..0, listed.options().filter_map(TableOption::default_setting));
 
-        self.remote_name = ["topic", "table-name"]
+        self.remote_name = ["path", "topic", "table-name"]
             .into_iter()
             .find_map(|name| Some(format!("{name} {}", options.text(name)?)));
         self.find_metadata(definition, zone)?;

@@ -21,6 +21,7 @@ const ENGINE: Layers = Layers {
     modules: &[
         "sync",
         "time",
+        "zone",
         "frontier",
         "watermark_manager",
         "alignment",
@@ -139,8 +140,8 @@ const SQL: Layers = Layers {
         "command",
         "main",
     ],
-    // The parser passes the type of a `CAST` through DataFusion as text, which only the parser can read.
-    exceptions: &[("functions/conversion.rs", "parse")],
+    // The parser passes the type of a `CAST` or `RETURNING` through DataFusion as text, which only the parser can read.
+    exceptions: &[("functions/conversion.rs", "parse"), ("functions/json.rs", "parse")],
 };
 
 const STATE_BACKEND: Layers = Layers {

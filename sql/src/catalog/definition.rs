@@ -8,7 +8,7 @@ use crate::options::Setting;
 use crate::parse::{ColumnSource, Object, Statement, TableDefinition};
 use crate::problem::{PlanResult, Problem, refuse};
 use crate::row::{types, zones};
-use crate::shown::script::has_literal_secret;
+use crate::tables::secrets::has_literal_secret;
 use crate::tables::{Table, with_constant_metadata};
 use arrow::datatypes::{DataType, Fields, Schema};
 use datafusion_common::{Column, DFSchema};
@@ -82,7 +82,7 @@ impl Catalog {
         let hash =
             Sha256::digest(Vec::from_iter(public.map(|(_, value)| value.as_str())).join("\0"));
         let name = format!(
-            "{} with {} {hash:.6x}",
+            "{} with {} (#{hash:.6x})",
             original.name,
             Vec::from_iter(values.keys().cloned()).join(" and ")
         );

@@ -4,9 +4,7 @@ use super::names::FullName;
 use super::{Catalog, CatalogTable, View};
 use crate::parse::{Object, TableDefinition};
 use crate::problem::{PlanResult, Problem, refuse};
-use crate::steps::tables_in;
-use datafusion_common::tree_node::TreeNode;
-use datafusion_expr::LogicalPlan;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// A name's meaning.
@@ -99,16 +97,13 @@ impl Catalog {
     }
 
     /// A view has the plan of its query, so it would go on reading what a name has meant.
-    fn outdate_views_of(&mut self, gone: &Named, path: &[String]) {
+    fn outdate_views(&mut self) {
+        let names: BTreeSet<_> = self.entries.keys().cloned().collect();
         for entry in self.entries.values_mut() {
-            let Named::View(view) = &entry.named else { continue };
-            let reads_it = match gone {
-                Named::Table(source, _) => tables_in(&view.0).iter().any(|read| Arc::ptr_eq(read, &source.table)),
-                Named::View(inner) => view.0.exists(|node| Ok(matches!(node, LogicalPlan::SubqueryAlias(alias) if *alias.input == inner.0))).unwrap_or(false),
-Named::OutdatedView(_) => false,
-            };
-            if reads_it {
-                entry.named = Named::OutdatedView(path.join("."));
+            if let Named::View(view) = &entry.named
+                && let Some(gone) = view.reads.difference(&names).next()
+            {
+                entry.named = Named::OutdatedView(gone.to_string());
             }
         }
     }
@@ -118,11 +113,11 @@ Named::OutdatedView(_) => false,
         match object {
             Object::Function => {}
             Object::Table | Object::View => {
-                let named = self.entry(path)?.named.clone();
-                if object == Object::View && matches!(named, Named::Table(..)) {
-                    refuse!("'{}' is a table; use DROP TABLE", path.join("."));
+                let is_table = matches!(self.entry(path)?.named, Named::Table(..));
+                if is_table != (object == Object::Table) {
+                    let kind = if is_table { "TABLE" } else { "VIEW" };
+                    refuse!("'{}' is a {kind}; use DROP {kind}", path.join("."));
                 }
-                self.outdate_views_of(&named, path);
                 self.entries.remove(&self.namespaces.resolve(path));
             }
             Object::Database => {
@@ -138,6 +133,8 @@ Named::OutdatedView(_) => false,
                 self.entries.retain(|name, _| name.database[0] != catalog);
             }
         }
+
+        self.outdate_views();
         Ok(())
     }
 }

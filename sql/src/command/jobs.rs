@@ -177,7 +177,9 @@ impl Arguments {
 fn check_new_targets(plan: &Plan, written: &mut Vec<Arc<Table>>) -> PlanResult {
     let targets = plan.inserts.iter().map(|(table, _)| table);
     let is_used = |table: &&Arc<Table>| {
-        written.iter().any(|earlier| table.shares_files_with(earlier) && earlier.name == table.name)
+        written.iter().any(|earlier| {
+            table.shares_files_with(earlier) && earlier.remote_name == table.remote_name
+        })
     };
     if let Some(table) = targets.clone().find(is_used) {
         refuse!(

@@ -28,6 +28,8 @@ struct Shell {
     /// The jobs in the background with their targets, numbered from 1.
     jobs: Vec<(String, Child)>,
     has_quit: bool,
+    /// A job of the present text has reported an error.
+    has_failed: bool,
 }
 
 pub(super) fn run(arguments: &Arguments) -> Result {
@@ -71,10 +73,11 @@ pub(super) fn run(arguments: &Arguments) -> Result {
 impl Shell {
     /// Runs the statements of a text, up to the first that fails.
     fn enter(&mut self, text: &str) -> Result {
+        self.has_failed = false;
         for statement in parse::split(text)? {
             let capitals = statement.text.to_uppercase();
             match capitals.split_whitespace().collect::<Vec<_>>()[..] {
-                _ if self.has_quit => break,
+                _ if self.has_quit || self.has_failed => break,
                 ["QUIT" | "EXIT"] => self.has_quit = true,
                 ["HELP"] => eprintln!("{HELP}"),
                 ["SHOW", "JOBS"] => self.show_jobs()?,
@@ -118,7 +121,7 @@ impl Shell {
         } else {
             // Waiting would close the input, which stops the job. That reports its own errors.
             let _input = job.stdin.take();
-            job.wait()?;
+            self.has_failed = !job.wait()?.success();
         }
         Ok(())
     }

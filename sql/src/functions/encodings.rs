@@ -105,7 +105,7 @@ fn to_hex(arguments: Vec<Typed>) -> PlanResult<Typed> {
     }
 }
 
-/// As in Flink, the first of an odd number of digits becomes a zero byte.
+/// The first of an odd number of digits becomes a zero byte, as in Flink.
 fn from_hex(digits: &[u8]) -> Option<Vec<u8>> {
     let (odd, pairs) = digits.split_at(digits.len() % 2);
     let bytes = hex::decode(pairs).ok().filter(|_| odd.iter().all(u8::is_ascii_hexdigit))?;

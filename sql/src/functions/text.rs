@@ -97,7 +97,7 @@ fn translate(values: &[Value]) -> ValueResult {
     Ok((!values[0].is_null()).then(|| String::from_iter(characters)).into())
 }
 
-/// As in Flink, a start outside of the text changes nothing, and a length of 0 replaces all the rest.
+/// A start outside of the text changes nothing, and a length of 0 replaces all the rest, as in Flink.
 fn overlay(values: &[Value]) -> ValueResult {
     let start = values[2].int();
     if !(1..=length(values[0].text())).contains(&start) {

@@ -169,7 +169,7 @@ fn to_seconds(arguments: Vec<Typed>, zone: LocalZone) -> PlanResult<Typed> {
     })
 }
 
-/// As in Flink, a text is in UTC unless the call names a zone.
+/// A text is in UTC unless the call names a zone, as in Flink.
 fn to_instant(arguments: &[Typed], zone: LocalZone) -> PlanResult<Typed> {
     let converted = |parameters| convert_arguments("TO_TIMESTAMP_LTZ", parameters, arguments);
     if arguments[0].data_type != DataType::Utf8 {

@@ -112,6 +112,10 @@ impl CommandParser<'_, '_> {
             return Ok(Command::Ignored(words));
         }
 
+        if let Some(words) = self.take_any(&["CREATE OR REPLACE", "REPLACE TABLE", "ALTER VIEW"]) {
+            refuse!("{words} is not supported; DROP the name, and CREATE it again");
+        }
+
         let verbs = [
             "CREATE",
             "DROP",

@@ -86,7 +86,7 @@ impl Dialect for Flink {
             return Some(cast(parser, function, self.zone).map_err(|problem| self.stop(problem)));
         }
         if second.token == Token::LParen
-            && json::FUNCTIONS.iter().any(|name| is_word(&first.token, name))
+            && crate::functions::JSON_FORMS.iter().any(|name| is_word(&first.token, name))
         {
             return Some(json::parse(parser).map_err(|problem| self.stop(problem)));
         }

@@ -8,16 +8,6 @@ use datafusion_sql::sqlparser::ast::{Expr, Ident, Value};
 use datafusion_sql::sqlparser::parser::Parser;
 use datafusion_sql::sqlparser::tokenizer::Token;
 
-pub const FUNCTIONS: [&str; 7] = [
-    "json_value",
-    "json_query",
-    "json_exists",
-    "json_object",
-    "json_array",
-    "json_objectagg",
-    "json_arrayagg",
-];
-
 /// Reads a call of one of those.
 pub fn parse(parser: &mut Parser<'_>) -> PlanResult<Expr> {
     let function = parser.parse_identifier()?;

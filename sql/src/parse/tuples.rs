@@ -8,7 +8,7 @@ use datafusion_sql::sqlparser::ast::BinaryOperator::{
 use datafusion_sql::sqlparser::ast::Expr;
 
 /// `IN` copies its left side for each candidate.
-const MAX_COPIED_DEPTH: usize = 2;
+const MAX_COPIED_DEPTH: usize = 3;
 
 /// Rewrites a node whose parts are still as they were written.
 pub fn expand(node: &mut Expr) -> PlanResult {
@@ -49,7 +49,7 @@ fn equality(values: &[Expr], other: &Expr) -> PlanResult<Expr> {
             Ok(joined(pairs.collect(), And))
         }
         _ => refuse!(
-            "a list of {} values can only be compared with another of that length",
+            "a list of {} values can only be compared with another of that length, in plain brackets",
             values.len()
         ),
     }

@@ -5,13 +5,12 @@ use crate::catalog::Catalog;
 use crate::functions::Functions;
 use crate::options::{Options, Setting};
 use crate::parse::{
-    Command, Content, Insert, Like, Object, Path, Purpose, Statement, TableDefinition,
+    Command, Content, Insert, Like, Object, Path, Purpose, Query, Statement, TableDefinition,
 };
 use crate::problem::{PlanResult, refuse};
-use crate::settings::{Settings, translate};
-use crate::shown::script::has_literal_secret;
+use crate::settings::{Settings, present_name, translate};
 use crate::steps::Insertion;
-use datafusion_sql::sqlparser::ast::Query;
+use crate::tables::secrets::has_literal_secret;
 
 impl Script {
     pub(super) fn of(statements: &[Statement], extensions: Extensions) -> PlanResult<Self> {
@@ -61,7 +60,7 @@ impl Script {
                 Command::Set(setting) => self.set(setting, &mut options),
                 // At its end, a script only tidies up for the next one.
                 Command::Reset(name) if index < last_query => {
-                    let name = name.as_deref().map(crate::settings::present_name);
+                    let name = name.as_deref().map(present_name);
                     options.0.retain(|option| name.is_some_and(|name| option.name != name));
                     Ok(())
                 }
@@ -87,6 +86,7 @@ impl Script {
 
     fn set(&mut self, mut setting: Setting, options: &mut Options) -> PlanResult {
         self.expand(std::slice::from_mut(&mut setting))?;
+        options.0.retain(|earlier| earlier.name != present_name(&setting.name));
         let Some(setting) = translate(setting, &mut self.warnings)? else { return Ok(()) };
 
         Settings::new(Options(vec![setting.clone()]))?;

@@ -7,8 +7,8 @@ use crate::problem::{PlanResult, refuse};
 use crate::row::{text, types};
 use crate::settings::Edition;
 use crate::shown::explanation::explain;
-use crate::shown::script::without_secrets;
 use crate::steps::{Planner, Query};
+use crate::tables::secrets::without_secrets;
 use arrow::datatypes::{Field, Fields};
 use unicode_width::UnicodeWidthStr;
 
@@ -73,7 +73,7 @@ impl Script {
     fn describe(&self, path: &[String]) -> PlanResult<String> {
         let (columns, table) = match &self.catalog.entry(path)?.named {
             Named::Table(table, _) => (table.schema.fields().clone(), Some(table)),
-            Named::View(view) => (self.columns_of(&view.0)?, None),
+            Named::View(view) => (self.columns_of(&view.plan)?, None),
             Named::OutdatedView(changed) => {
                 return Err(crate::catalog::outdated(&path.join("."), changed));
             }

@@ -17,6 +17,9 @@ pub fn explain(plan: &Plan, prefix: &str) -> String {
     for (title, answer) in
         inserts.chain(plan.select.iter().map(|answer| ("SELECT".to_owned(), answer)))
     {
+        if !tree.text.is_empty() {
+            tree.line("", "");
+        }
         tree.line("", &format!("{title} ({})", names(&answer.columns)));
         tree.step(&answer.flow, "", true);
     }

@@ -5,7 +5,7 @@ use super::flow::{Wanted, clock_in, position_or_push};
 use super::reader::{Counting, Reader, Use};
 use super::top::{Ordered, Selection};
 use super::{Planner, Query, Relation, Step};
-use crate::catalog::CatalogTable;
+use crate::catalog::tables_in;
 use crate::operators::stateful::Timing;
 use crate::parse::Statement;
 use crate::plan::Answer;
@@ -14,9 +14,7 @@ use crate::row::types;
 use crate::tables::{Accepts, Table};
 use arrow::datatypes::{Field, Fields};
 use datafusion_common::ScalarValue;
-use datafusion_common::tree_node::TreeNode;
-use datafusion_expr::{Expr, LogicalPlan, lit};
-use std::sync::Arc;
+use datafusion_expr::{Expr, lit};
 
 /// The most statements that write to one table.
 const MAX_INSERTS: usize = 200;
@@ -39,17 +37,6 @@ pub struct Insertion {
     /// The columns that `PARTITION (..)` fills, with their values.
     pub partition: Vec<(String, String)>,
     pub query: Query,
-}
-
-pub fn tables_in(query: &Query) -> Vec<Arc<Table>> {
-    let mut tables = Vec::new();
-    _ = query.exists(|node| {
-        if let LogicalPlan::TableScan(scan) = node {
-            tables.push(CatalogTable::of(scan).table.clone());
-        }
-        Ok(false)
-    });
-    tables
 }
 
 impl Planner<'_> {

@@ -117,7 +117,7 @@ pub struct Abilities {
     pub has_envelopes: bool,
     /// One subtask reads it.
     pub is_serial: bool,
-    /// What a checkpoint has read of it is gone.
+    /// It deletes the rows that a checkpoint has read.
     pub consumes: bool,
     /// It is written exactly once, and a job from scratch would add the same rows again.
     pub commits: bool,

@@ -6,8 +6,6 @@ use std::path::Path;
 use tidegate::prelude::*;
 use tidegate_connectors::files::partitions_of;
 
-const FLINKS_NULL: &str = "__DEFAULT_PARTITION__";
-
 /// Such a column, with its value in the current file.
 #[derive(Clone)]
 pub struct FolderColumn {
@@ -28,14 +26,16 @@ impl FolderColumn {
             ))
         };
 
-        self.value = match partitions_of(file).into_iter().rfind(|(folder, _)| folder == name) {
+        self.value = match partitions_of(file)
+            .into_iter()
+            .rfind(|(folder, _)| folder.eq_ignore_ascii_case(name))
+        {
             None => {
                 return Err(failed(format!(
                     "none is named {name}=..; move the file, or remove PARTITIONED BY"
                 )));
             }
             Some((_, None)) => Value::Null,
-            Some((_, Some(text))) if text == FLINKS_NULL => Value::Null,
             Some((_, Some(text))) => {
                 text::parse_field(&text, self.field.data_type()).map_err(failed)?
             }

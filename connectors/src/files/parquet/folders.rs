@@ -12,12 +12,15 @@ use std::path::Path;
 /// The milliseconds of March 1973. A smaller number more likely counts days or seconds, or is a part of a date.
 const LEAST_MILLIS: u64 = 100_000_000_000;
 
+/// The names for null that Hive and Flink write.
+const NULLS: [&str; 2] = [NULL_PARTITION, "__DEFAULT_PARTITION__"];
+
 /// Returns the name and the value of each such folder above a file, the outermost first.
 pub fn partitions_of(file: &Path) -> Vec<(String, Option<String>)> {
     let folders = file.parent().into_iter().flatten();
     let pairs = folders.filter_map(|folder| folder.to_str()?.split_once('='));
     pairs
-        .map(|(name, value)| (unescape(name), (value != NULL_PARTITION).then(|| unescape(value))))
+        .map(|(name, value)| (unescape(name), (!NULLS.contains(&value)).then(|| unescape(value))))
         .collect()
 }
 

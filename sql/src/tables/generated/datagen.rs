@@ -102,7 +102,7 @@ impl FieldOptions<'_> {
     }
 }
 
-/// As in Flink, only integers are negative by default.
+/// Returns Flink's defaults, by which only integers are negative.
 fn usual_bounds(data_type: &DataType) -> [Value; 2] {
     match data_type {
         DataType::Float32 => [0.0, f64::from(f32::MAX)].map(Value::from),
