@@ -124,6 +124,7 @@ class Names(Refusing):
             f"{T} DROP VIEW t": "use DROP TABLE",
             f"{T} CREATE VIEW v AS SELECT * FROM t /*+ OPTIONS('fields.n.end' = '4') */; ALTER TABLE t ADD m AS 1; SELECT * FROM v": "create it again",
             "CREATE VIEW v AS SELECT 1; CREATE VIEW w AS SELECT * FROM v; DROP VIEW v; DESCRIBE w": "'w' reads 'v'",
+            f"{T} ALTER TABLE t ADD n STRING": "have the column 'n'",
             "USE nowhere": "unknown database",
             "CREATE CATALOG c; DROP CATALOG c; USE CATALOG c": "unknown catalog",
             "CREATE CATALOG p WITH ('type' = 'paimon'); CREATE TABLE p.d.t (n INT); SELECT * FROM p.d.t": "can't store tables",

@@ -102,6 +102,9 @@ class Topics(Refusing):
         found = answer(self.table("n INT PRIMARY KEY" + columns, "'format' = 'debezium-json'") + "SELECT * FROM k")
         self.assertEqual(found, counted([[1, 2, "1970-01-01 00:00:01", "1970-01-01 00:00:02", "shop", "public", "orders"]]))
 
+        other_key = self.table("s STRING PRIMARY KEY" + columns, "'format' = 'debezium-json'")
+        self.assertIn("lacks 's' of the PRIMARY KEY", attempt(other_key + "SELECT * FROM k").stderr)
+
     def test_a_topic_in_from(self) -> None:
         url = f"'kafka://{self.servers}/{self.name}'"
         self.send('{"n": 1, "at": "2024-01-31 10:00:00", "user": {"tags": ["a"]}, "none": null}', '{"n": 2.5}')

@@ -1,7 +1,9 @@
 //! Reads what a statement asks for.
 
 use super::table::{self, TableDefinition};
-use super::{Path, Statement, column_list, expect, is_word, path, position, skip_comment, take};
+use super::{
+    Like, Path, Statement, column_list, expect, is_word, path, position, skip_comment, take,
+};
 use crate::options::Setting;
 use crate::problem::{PlanResult, refuse};
 use crate::row::zones::LocalZone;
@@ -251,7 +253,11 @@ impl CommandParser<'_, '_> {
         if self.take("RENAME TO") {
             return Ok(Command::Rename(name, path(self.parser)?));
         }
-        Ok(Command::Alter(name, Box::new(table::changes(self.parser, self.zone)?)))
+
+        let only_adds = is_word(&self.parser.peek_token().token, "ADD");
+        let mut changes = table::changes(self.parser, self.zone)?;
+        changes.like = Some(Like::altering(name.clone(), only_adds));
+        Ok(Command::Alter(name, Box::new(changes)))
     }
 
     /// Older scripts have no quotes around the name and the value.

@@ -56,8 +56,9 @@ impl Like {
     }
 
     /// Returns the rules by which an `ALTER TABLE` changes a table.
-    pub fn altering(table: Path) -> Self {
-        Like { table, rules: vec![("ALL", Rule::Overwriting), (STORED, Rule::Overwriting)] }
+    pub fn altering(table: Path, only_adds: bool) -> Self {
+        let stored = if only_adds { Rule::Including } else { Rule::Overwriting };
+        Like { table, rules: vec![("ALL", Rule::Overwriting), (STORED, stored)] }
     }
 
     fn rule_for(&self, part: &str) -> Rule {

@@ -5,7 +5,7 @@ use crate::catalog::Catalog;
 use crate::functions::Functions;
 use crate::options::{Options, Setting};
 use crate::parse::{
-    Command, Content, Insert, Like, Object, Path, Purpose, Query, Statement, TableDefinition,
+    Command, Content, Insert, Object, Path, Purpose, Query, Statement, TableDefinition,
 };
 use crate::problem::{PlanResult, refuse};
 use crate::settings::{Settings, present_name, translate};
@@ -120,7 +120,6 @@ impl Script {
             Command::Rename(old, new) => self.catalog.rename(&old, &new)?,
             Command::Alter(name, mut changes) => {
                 self.expand(&mut changes.options)?;
-                changes.like = Some(Like::altering(name.clone()));
                 self.catalog.alter(&name, *changes, statement)?;
             }
             Command::Use(Object::Catalog, name) => {

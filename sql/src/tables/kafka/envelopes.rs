@@ -26,8 +26,8 @@ pub struct Envelopes {
     pub value: ValueOnly<Codec>,
     /// For each column that is read, its place in the rows of an envelope, or else its metadata.
     columns: Vec<Result<usize, MetadataColumn>>,
-    /// A later step knows the old rows.
-    has_key: bool,
+    /// The columns of the primary key, each with its place in a row. With them, a later step knows the old rows.
+    key: Vec<(usize, String)>,
     changed_at: Option<Timestamp>,
 }
 
@@ -71,7 +71,7 @@ impl Envelopes {
         Ok(Envelopes {
             value: ValueOnly(Codec::new(format, &fields, Layout::whole(&fields, &rules))?),
             columns: reading.columns.iter().map(place_of).collect(),
-            has_key: !table.key.is_empty(),
+            key: reading.key_columns(),
             changed_at: None,
         })
     }
@@ -89,9 +89,10 @@ impl Envelopes {
             .map(|millis| Timestamp(millis.int()))
             .filter(|at| *at < Timestamp::MAX);
 
+        let has_key = !self.key.is_empty();
         let versions = match operation.text() {
             "r" | "c" => [None, Some(after)],
-            "u" if self.has_key => [None, Some(after)],
+            "u" if has_key => [None, Some(after)],
             "u" => [Some(before), Some(after)],
             "d" => [Some(before), None],
             "m" => return Decoded::Skip,
@@ -102,11 +103,11 @@ impl Envelopes {
             }
             _ => return Decoded::Invalid("expected the op 'r', 'c', 'u' or 'd'".to_owned()),
         };
-        let needs_only_key = self.has_key && versions[1].is_none();
+        let needs_only_key = has_key && versions[1].is_none();
         let is_whole =
             |row: &&Value| !row.is_null() && (needs_only_key || !self.has_placeholder(row));
         if !versions.iter().flatten().all(is_whole) {
-            let way_out = if self.has_key {
+            let way_out = if has_key {
                 "read no METADATA of the envelope"
             } else {
                 "declare its PRIMARY KEY"
@@ -137,7 +138,27 @@ impl Envelopes {
                 .collect()
         };
         let [before, after] = versions.map(|row| row.map(read));
-        Decoded::Record(RowChange::new(before, after))
+        match before.as_ref().map(|row| self.check_key(row, record)) {
+            Some(Err(error)) => Decoded::Failed(error),
+            _ => Decoded::Record(RowChange::new(before, after)),
+        }
+    }
+
+    /// The old row of a deletion may have only the source's key, and nulls or zeros in its other columns.
+    fn check_key(&self, old: &Row, record: &ConsumerRecord<'_>) -> Result {
+        let bytes = record.key().filter(|_| !self.key.is_empty());
+        let json = bytes.and_then(|bytes| serde_json::from_slice::<serde_json::Value>(bytes).ok());
+        let fields =
+            json.as_ref().and_then(|json| json["payload"].as_object().or(json.as_object()));
+
+        for (index, name) in &self.key {
+            if old[*index].is_null() || fields.is_some_and(|fields| !fields.contains_key(name)) {
+                return Err(Error::user(format_args!(
+                    "this deletion lacks '{name}' of the PRIMARY KEY, so it would miss its row; declare the key that the source has"
+                )));
+            }
+        }
+        Ok(())
     }
 }
 
