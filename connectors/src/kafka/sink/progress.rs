@@ -36,6 +36,10 @@ const ERROR_POLL_TIME: Duration = Duration::from_millis(100);
 /// Interval at which one committer of a process reads the topic, to notice its deletion and to add summaries.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
+/// The known offsets that each read covers again. A broker can create a deleted topic anew for the next marker, and that one
+/// may be as long as the old one before it is checked.
+const REREAD_OFFSETS: i64 = 256;
+
 /// The topic has one partition.
 const PARTITION: i32 = 0;
 
@@ -212,13 +216,20 @@ impl Progress {
         known: &mut Known,
     ) -> Result<(), CommitError> {
         if end < known.read.next {
-            return Err(self.topic_deleted(end, known.read.next).into());
+            let sign = format!("ends at offset {end}, and had been read to {}", known.read.next);
+            return Err(self.topic_deleted(&sign).into());
         }
         if end - first.max(known.read.next) > SEARCHED_OFFSETS {
             self.skip_to_summary(consumer, end - SEARCHED_OFFSETS, known)?;
         }
 
-        self.read(consumer, first.max(known.read.next), |record| self.apply(record, known))?;
+        self.read(consumer, first.max(known.read.next - REREAD_OFFSETS), |record| {
+            if record.offset() < known.read.next {
+                self.recognize(record, &known.read.markers)
+            } else {
+                self.apply(record, known)
+            }
+        })?;
 
         if known.read.next >= known.summary_due {
             known.read.write(&self.config, &self.topic, &self.summary_key);
@@ -248,6 +259,19 @@ impl Progress {
         let payload =
             record.payload().filter(|_| record.key() == Some(self.summary_key.as_bytes()))?;
         Summary::decode(payload, record.offset())
+    }
+
+    /// Checks a record at an offset that was read before. The markers of an owner only rise, so it can't be above the known one.
+    fn recognize(&self, record: &BorrowedMessage<'_>, markers: &Markers) -> Result {
+        let known = self.slot(record.key()).and_then(|slot| markers.get(&slot));
+        let found = record.payload().and_then(|bytes| Marker::decode(bytes).ok());
+        let Some((known, found)) = known.zip(found) else { return Ok(()) };
+
+        if found.owner == known.owner && found.checkpoint > known.checkpoint {
+            let sign = format!("has another record at offset {} than before", record.offset());
+            return Err(self.topic_deleted(&sign));
+        }
+        Ok(())
     }
 
     fn apply(&self, record: &BorrowedMessage<'_>, known: &mut Known) -> Result {
@@ -343,11 +367,10 @@ impl Progress {
     }
 
     #[cold]
-    fn topic_deleted(&self, end: i64, next: i64) -> Error {
+    fn topic_deleted(&self, sign: &str) -> Error {
         Error::user(format_args!(
-            "the progress topic '{}' ends at offset {end}, and had been read to {next}: it was deleted, and what was \
-             committed can't be told any more. Only Tidegate may change it; restore the newest checkpoint with \
-             {ALLOW_REEMIT}",
+            "the progress topic '{}' {sign}: it was deleted, and what was committed can't be told any more. \
+             Only Tidegate may change it; restore the newest checkpoint with {ALLOW_REEMIT}",
             self.topic
         ))
     }
