@@ -49,7 +49,7 @@ help: ## Explain the targets (this text)
 	@echo 'Build output: ./target for demo and for cargo by hand, $(CACHE)/tidegate/target for the others;'
 	@echo 'CARGO_TARGET_DIR chooses another folder for all.'
 
-setup: ## Install the tools that are missing, naming each; silent when all is there
+setup: ## Install missing tools, and print the name of each
 	@.ci/setup
 	@.ci/rocksdb $(ROCKSDB)
 
@@ -57,14 +57,14 @@ setup-test:
 	@.ci/setup test
 	@.ci/rocksdb $(ROCKSDB)
 
-demo: ## Run the flights job on a bundled month of real data and compare with its answer
+demo: ## Run the flights job on a bundled month of real data, and check its result
 	@.ci/demo
 
-demo-lake: setup ## Take flights from Kafka to Iceberg through a kill and an upgrade; a month of them, or those in FILE=path
+demo-lake: setup ## Stream flights from Kafka to Iceberg while the job is killed and upgraded (FILE=path replaces the bundled month)
 	cargo build $(ALL) --example lake
 	@.ci/lake with .ci/demo-lake $(CARGO_TARGET_DIR)/ci/examples/lake $(FILE)
 
-demo-changes: setup ## Keep a table of PostgreSQL in Iceberg through a kill
+demo-changes: setup ## Mirror a PostgreSQL table to Iceberg while the job is killed and restored
 	cargo build $(ALL) --example mirror
 	@.ci/lake with .ci/postgres with .ci/demo-changes $(CARGO_TARGET_DIR)/ci/examples/mirror
 
@@ -79,24 +79,24 @@ kafka: setup ## Start an Apache Kafka broker on localhost:9092 (.ci/kafka stop e
 
 ##@ Check
 
-check: setup ## After an edit: format, house rules, clippy, and the unit tests of the changed crates or those of SQL
+check: setup ## Check an edit quickly: formatting, house rules, clippy, and the unit tests of the changed crates or of SQL
 	@$(LOOP) check
 
 # A selection may contain slow tests, which need more tools.
-test: $(if $(CHANGED)$(SUITE)$(TEST),setup,setup-test) ## Unit tests, whole jobs, kills, Kafka, PostgreSQL, S3, clusters; or only CHANGED=1, SUITE=name, TEST=name
+test: $(if $(CHANGED)$(SUITE)$(TEST),setup,setup-test) ## Run the main tests: units, jobs, kills, Kafka, PostgreSQL, S3, clusters (select with CHANGED=1, SUITE=name or TEST=name)
 	@$(LOOP) test
 
-test-slow: setup ## The rest of CI: lints, docs, the public API, regions, browser, registry, lakes, changes, SQL, Docker and Kubernetes, limits of time
+test-slow: setup ## Run the rest of CI: lints, docs, public API, regions, browser, schema registry, lakes, CDC, SQL, Docker, Kubernetes, time limits
 	@$(LOOP) test-slow
 
-test-long: setup ## All suites with more records and seeds, also those for which CI has no time, the packages, and the examples in the docs
+test-long: setup ## Run all suites with more records and seeds, including those that CI skips, the packages and the doc examples
 	@$(LOOP) test-long
 
 ##@ Parts of the checks
 
-lint: setup format clippy scripts house-rules deny ## Format, clippy, Python, house rules, licences
+lint: setup format clippy scripts house-rules deny ## Check formatting, clippy, Python files, house rules and licences
 
-format: setup ## Check the formatting (cargo fmt --all mends it)
+format: setup ## Check the formatting (cargo fmt --all fixes it)
 	cargo fmt --all --check
 
 clippy: setup ## Run clippy on all targets; a warning is an error
@@ -105,10 +105,10 @@ clippy: setup ## Run clippy on all targets; a warning is an error
 scripts: setup ## Check Python files with ruff and mypy, and test the scripts that run the tests
 	@.ci/scripts
 
-house-rules: setup ## Run only the house rules: integration-tests/tests/house_rules/main.rs
+house-rules: setup ## Check the repository's conventions, listed in integration-tests/tests/house_rules/main.rs
 	cargo test $(ALL) --test house_rules
 
-page: ## Check the dashboard's sources, and compare its page with them; `.ci/page update` builds it
+page: ## Check the dashboard's sources, and that its built page is up to date (`.ci/page update` rebuilds it)
 	@.ci/page
 
 alerts: ## Test the alert rules with promtool
@@ -117,7 +117,7 @@ alerts: ## Test the alert rules with promtool
 deny: setup ## Check the licences and sources of the dependencies with cargo-deny
 	@.ci/deny
 
-package: setup ## Make the packages of the crates, and check that they compile as users get them
+package: setup ## Package the crates, and check that the packages compile
 	@.ci/package
 
 docs: setup ## Build the API documentation; a warning is an error
@@ -140,37 +140,37 @@ sql-programs: setup
 	cargo build $(ALL) --exclude engine-docs --bins --example long_haul --example own_functions --example nexmark --example bottlenecks --example large_key
 	cargo test $(SQL_UNITS) --no-run
 
-test-sql: sql-programs ## Test SQL against DuckDB and Flink's recorded answers, with kills, edits, Kafka, PostgreSQL and a cluster; and the REST API with generated clients
+test-sql: sql-programs ## Test SQL against DuckDB and Flink's recorded results, with kills, edits and real servers, and test the REST API
 	cargo test $(SQL_UNITS) --quiet
 	@$(SQL_TESTS) .ci/with-servers $(SQL_PYTHON) -m unittest discover -v -s integration-tests/sql
 
-chaos-sql: sql-programs ## Compare QUERIES=n random queries with DuckDB, through a kill and an edit; SEED=n chooses others
+chaos-sql: sql-programs ## Kill and edit QUERIES=n random queries, and compare their results with DuckDB (SEED=n picks other queries)
 	@$(SQL_TESTS) .ci/with-servers $(SQL_PYTHON) -m unittest discover -s integration-tests/sql -p test_chaos.py
 
-sql-suites: sql-programs ## Renew Flink's answers, and run the queries in NEXMARK=path and SQLLOGICTEST=path
+sql-suites: sql-programs ## Record Flink's results again, and run the queries in NEXMARK=path and SQLLOGICTEST=path
 	$(SQL_TESTS) python3 integration-tests/sql/test_functions.py
 	$(SQL_TESTS) python3 integration-tests/sql/test_like_flink.py
 	$(SQL_TESTS) $(SQL_PYTHON) integration-tests/sql/nexmark.py $(call OUTSIDE,NEXMARK,nexmark/nexmark)
 	$(SQL_TESTS) python3 integration-tests/sql/sqllogictest.py $(call OUTSIDE,SQLLOGICTEST,gregrahn/sqllogictest)
 
-sql-scripts: sql-programs ## Check the public scripts in CORPORA=path, and print the share that passes and the obstacles
+sql-scripts: sql-programs ## Check the public scripts in CORPORA=path, and print how many pass and why the others fail
 	$(SQL_TESTS) python3 integration-tests/sql/public_scripts.py $(SQL_CORPORA)
 
 sql-runs: sql-programs ## Run the cookbook's recipes in CORPORA=path, and compare TPC-H with DuckDB
 	$(SQL_TESTS) "$$(.ci/tool python tpch duckdb 'tpchgen-cli~=2.0')/python" integration-tests/sql/public_runs.py $(SQL_CORPORA)
 
-s3: setup ## Test checkpoints in S3 against a server of this machine (moto, installed into the cache)
+s3: setup ## Test checkpoints against a local S3 server (moto, installed into the cache)
 	@TEST=s3:: $(LOOP) test
 
 platforms: setup ## Test TaskManagers in a real Docker and a real Kubernetes, isolated from this machine's network; needs root
 	@.ci/platforms
 
-dist-check: setup ## Pack the program as the tests compile it, and run it from another folder
+dist-check: setup ## Package the test build of the command, and check that it runs from another folder
 	@.ci/release/dist-check
 
 ##@ Faults
 
-sim: setup ## Simulate checkpoints and recovery under crashes: SEEDS=n of them, from SEED=s on
+sim: setup ## Simulate checkpoints and crash recovery with SEEDS=n seeds, starting at SEED=s
 	@SEEDS='$(SEEDS)' SEED='$(SEED)' .ci/sim
 
 fuzz: setup ## Fuzz the parsers of Avro, CSV and schema ids for MINUTES=n each, or only TARGET=name
@@ -183,13 +183,13 @@ valgrind: setup ## Run the tests of the Kafka source's unsafe code under valgrin
 chaos: setup ## Kill running jobs KILLS=n times, with WORKERS=n processes each, and compare their output with a run without kills
 	@KILLS='$(KILLS)' SEED='$(SEED)' WORKERS='$(WORKERS)' .ci/chaos
 
-chaos-jobs: setup ## Compare JOBS=n random jobs from SEED=s on with a model, at several speeds and through a crash
+chaos-jobs: setup ## Run JOBS=n random jobs at several speeds and with a crash, and compare them with a model (SEED=s)
 	@TIDEGATE_CHAOS_JOBS='$(or $(JOBS),1000)' TIDEGATE_CHAOS_SEED='$(SEED)' cargo test $(ALL) --test jobs -- --nocapture --quiet random_jobs
 
-chaos-kafka: setup ## Kill a job between two Kafka topics, KILLS=n times, with WORKERS=n processes, and the broker, BROKER_KILLS=n times
+chaos-kafka: setup ## Kill a Kafka-to-Kafka job KILLS=n times and its broker BROKER_KILLS=n times (WORKERS=n processes)
 	@KILLS='$(KILLS)' SEED='$(SEED)' WORKERS='$(WORKERS)' BROKER_KILLS='$(BROKER_KILLS)' .ci/chaos-kafka
 
-chaos-cluster: setup ## Kill and stop random processes of a cluster and cut its links for MINUTES=n, and compare the answers of its jobs
+chaos-cluster: setup ## Kill, stop and disconnect random processes of a cluster for MINUTES=n, and check the results of its jobs
 	@TIDEGATE_CHAOS_MINUTES='$(or $(MINUTES),1)' TIDEGATE_CHAOS_SEED='$(SEED)' .ci/cluster random_processes chaos-cluster flights
 
 chaos-life: setup ## Stop, resume, rescale, upgrade and kill a job in STEPS=n random steps from SEED=s, and compare its output with a model
@@ -202,17 +202,17 @@ chaos-lakes: setup ## Kill and rescale jobs that write to a bucket, to Parquet a
 	@TIDEGATE_KILLS='$(or $(KILLS),200)' TIDEGATE_CHAOS_SEED='$(SEED)' \
 	  .ci/lake with cargo test $(ALL) --test lakes --test suite -- --nocapture --quiet --test-threads 3 random_kills iceberg::kills
 
-chaos-changes: setup ## Kill jobs that follow a changing table KILLS=n times, alter it in STEPS=n ways, restart the database, upgrade a job, and compare the copies
+chaos-changes: setup ## Check that a table's mirrors stay correct through KILLS=n kills, STEPS=n changes to the table, a database restart and an upgrade
 	cargo build $(ALL) --bins --example shop_changes
 	@TIDEGATE_KILLS='$(or $(KILLS),200)' TIDEGATE_STEPS='$(or $(STEPS),500)' TIDEGATE_CHAOS_SEED='$(SEED)' \
 	  TIDEGATE_POSTGRES_18=$$(.ci/postgres install 18) .ci/lake with .ci/postgres with \
 	  cargo test $(ALL) --test changes --test lakes -- --nocapture --quiet random_kills_and random_changes random_events
 
-lake-upkeep: setup ## Commit upserts to a table of Iceberg COMMITS=n times, and show its files, its metadata and the time to read it
+lake-upkeep: setup ## Commit upserts to an Iceberg table COMMITS=n times, and show its files, metadata and read time
 	cargo build $(ALL) --example shop_changes
 	@TIDEGATE_COMMITS='$(or $(COMMITS),2000)' .ci/lake with .ci/postgres with cargo test $(ALL) --test lakes -- --nocapture --quiet many_commits
 
-chaos-formats: sql-programs ## Exchange CASES=n random tables from SEED=s on with pyarrow, DuckDB and polars, in Rust and SQL
+chaos-formats: sql-programs ## Exchange CASES=n random tables with pyarrow, DuckDB and polars, in Rust and SQL (SEED=s)
 	cargo build $(ALL) --exclude engine-docs --example any_columns
 	@.ci/lake with .ci/lake python -B integration-tests/lake/chaos_formats.py $(CARGO_TARGET_DIR)/ci '$(or $(CASES),200)' '$(or $(SEED),0)'
 
@@ -223,13 +223,13 @@ parquet-files: setup ## Compare the rows of the Parquet files in FOLDER=path wit
 	cargo build $(ALL) --example lake_rows
 	@.ci/lake python integration-tests/lake/corpus.py $(CARGO_TARGET_DIR)/ci/examples/lake_rows '$(or $(FOLDER),$(error name it: FOLDER=path))'
 
-failover: setup ## Kill the leading JobManager KILLS=n times; a next one after more than 1 s, or a gap of 100 ms in the output, is an error
+failover: setup ## Kill the leading JobManager KILLS=n times; fails if an election takes over 1 s or output pauses for 100 ms
 	@TIDEGATE_KILLS='$(or $(KILLS),20)' TIDEGATE_LEADS_MS=1000 TIDEGATE_GAP_MS=100 .ci/cluster leads_within failover ticks
 
-region-failover: setup ## Lose a region LOSSES=n times, move jobs and copy checkpoints; records elsewhere after more than 10 s, or repeats of a protected job, are an error
+region-failover: setup ## Measure copies, planned moves and LOSSES=n losses of a region; fails if a failover takes over 10 s or a protected job repeats output
 	@LOSSES='$(LOSSES)' CLUSTERS='$(CLUSTERS)' .ci/regions failover
 
-region-faults: setup ## Delay, drop and cut the traffic between regions, for FAULT_SECONDS=n in each way
+region-faults: setup ## Delay, drop and cut the traffic between regions, for FAULT_SECONDS=n each
 	@FAULT_SECONDS='$(FAULT_SECONDS)' .ci/regions faults
 
 ##@ Measure
@@ -240,7 +240,7 @@ bench: setup ## Measure the NEXMark queries against bare loops
 bench-real: setup ## Compare jobs on Kafka topics and files with Flink, DuckDB and a bare loop; OPTIONS=--help lists the choices
 	@.ci/bench/real $(OPTIONS)
 
-bench-latency: setup ## Measure the age of results in Kafka, checkpoints every 20 ms and writes to RocksDB; OPTIONS=--help lists the choices
+bench-latency: setup ## Measure the latency of results in Kafka, of checkpoints every 20 ms and of RocksDB writes; OPTIONS=--help lists the choices
 	cargo build --release --features kafka,rocksdb --example kafka_bench --example state_figures
 	.ci/bench/latency $(CARGO_TARGET_DIR)/release/examples/kafka_bench $(OPTIONS)
 	$(CARGO_TARGET_DIR)/release/examples/state_figures 10000000 spilled
@@ -255,19 +255,19 @@ bench-sql: sql-programs ## Compare the CPU time of five queries in NEXMARK=path 
 bench-parquet: setup ## Compare a job that writes Parquet with Arrow's own writer
 	"$$(.ci/example parquet_bench)"
 
-bench-changes: setup ## Read PostgreSQL's log beside Debezium, and a transaction of GIGABYTES=n; time commits of upserts to Iceberg
+bench-changes: setup ## Compare PostgreSQL CDC with Debezium, read a transaction of GIGABYTES=n, and time upsert commits to Iceberg
 	.ci/lake with .ci/postgres with .ci/bench/changes "$$(.ci/example changes_bench)" $(or $(GIGABYTES),1)
 
 bench-workers: setup ## Measure two workers against one process, and their connection against a bare TCP stream
 	"$$(.ci/example nexmark full)" --bench --bench-only workers
 
-rest-latency: setup ## Measure the REST API with 1,000 jobs and 10,000 checkpoints; more than 20 ms is an error
+rest-latency: setup ## Measure the REST API with 1,000 jobs and 10,000 checkpoints; fails if the 99th percentile exceeds 20 ms
 	@TIDEGATE_REST_P99_MS=20 .ci/cluster rest_answers rest-latency flights
 
-state-speed: setup ## Measure the state of jobs on a cluster: less than 1,000,000 operations per second or acknowledgements after 10 ms are an error
+state-speed: setup ## Measure state on a cluster; fails below 1,000,000 operations per second, or if acknowledgements take over 10 ms
 	@TIDEGATE_STATE_OPERATIONS=1000000 TIDEGATE_ACKNOWLEDGED_MS=10 .ci/cluster state_keeps_up state-speed counts
 
-worker-memory: setup ## Run ten workers behind a slow receiver for MINUTES=n, and print their memory; more than their budget is an error
+worker-memory: setup ## Print the memory of ten workers under back pressure for MINUTES=n; fails if they exceed their budget
 	cargo build $(FAST) --example floods
 	TIDEGATE_BUDGET_WORKERS=10 TIDEGATE_BUDGET_SECONDS=$$((60 * $(or $(MINUTES),10))) cargo test $(FAST) --test recovery -- --nocapture stay_within_their_memory
 
@@ -275,7 +275,7 @@ worker-memory: setup ## Run ten workers behind a slow receiver for MINUTES=n, an
 GROWTH = program=$${TIDEGATE_GROWTH:-$$(.ci/example accounts full)} && cargo build $(NO_SQL) --bins --example accounts --example trickle \
   && TIDEGATE_GROWTH=$$program cargo test $(NO_SQL)
 
-growth: growth-keys ## Count the bytes, requests, threads and memory of a job, at one size and at ten times its width, state and age
+growth: growth-keys ## Count a job's bytes, requests, threads and memory, and repeat with ten times its parallelism, state and age
 	@$(GROWTH) --test recovery --test kafka -- --include-ignored --nocapture --quiet --test-threads 1 growth::
 
 growth-keys: setup ## Measure one large key; FIGURES chooses among operators, size, sorting and flink
@@ -284,45 +284,45 @@ growth-keys: setup ## Measure one large key; FIGURES chooses among operators, si
 
 growth-cluster: export TIDEGATE_GROWTH_MEGABYTES = $(MEGABYTES)
 growth-cluster: export TIDEGATE_GROWTH_CHECKPOINTS = $(CHECKPOINTS)
-growth-cluster: setup ## Change a job on 50 TaskManagers and one with MEGABYTES=n of state, and age one by CHECKPOINTS=n; or only CASE=a_wide, a_large or age
+growth-cluster: setup ## Measure a job on 50 TaskManagers (CASE=a_wide), one with MEGABYTES=n of state (a_large) and one over CHECKPOINTS=n (age)
 	@$(GROWTH) --test cluster -- --ignored --nocapture --quiet --test-threads 1 growth::$(CASE)
 
-backlog: setup ## Copy MEGABYTES=n from Kafka to PostgreSQL and Kafka on a TaskManager with 300 MB; a restart is an error
+backlog: setup ## Copy MEGABYTES=n from Kafka to PostgreSQL and Kafka on a TaskManager with 300 MB; fails if the job restarts
 	cargo build $(ALL) --bins --example backlog
 	@TIDEGATE_BACKLOG_MEGABYTES='$(or $(MEGABYTES),10000)' .ci/with-servers cargo test $(ALL) --test cluster -- --nocapture --quiet backlog::
 
-handover-gap: setup ## Print the gap that a reader of Kafka sees in a rescale and an upgrade, with KEYS=n of 100 bytes, INTERVAL=ms, BACKEND=name, RATE=n and TIMERS=1
+handover-gap: setup ## Measure the pause in Kafka output during a rescale and an upgrade (KEYS=n of 100 bytes, INTERVAL=ms, BACKEND=name, RATE=n, TIMERS=1)
 	cargo build $(FAST) --bin tidegate --example visits
 	TIDEGATE_KEYS=$(or $(KEYS),100000) TIDEGATE_INTERVAL=$(or $(INTERVAL),1000) TIDEGATE_BACKEND=$(or $(BACKEND),memory) \
 	  TIDEGATE_RATE='$(RATE)' TIDEGATE_TIMERS='$(TIMERS)' cargo test $(FAST) --test cluster -- --ignored --nocapture measure_the_gap
 
-autoscale: setup ## Print the load and the size of a job on a cluster that sizes itself, for MINUTES=n, with LOAD='options of the example rush'
+autoscale: setup ## Print the load and size of an autoscaled job for MINUTES=n (LOAD='options of the example rush')
 	cargo build $(FAST) --bin tidegate --example rush
 	TIDEGATE_MINUTES=$(or $(MINUTES),60) TIDEGATE_LOAD='$(or $(LOAD),--rate 1000 --peak 12000 --rise 1800)' \
 	  cargo test $(FAST) --test cluster -- --ignored --nocapture follow_a_load
 
 ##@ Release
 
-manual: setup-test ## Write the references of the manual again, and the examples with their output
+manual: setup-test ## Regenerate the manual's reference pages, and its examples with their output
 	@TIDEGATE_WRITE_MANUAL=1 TEST=manual:: $(LOOP) test
 
-pictures: sql-programs ## Take the manual's pictures of the dashboard again
+pictures: sql-programs ## Retake the manual's screenshots of the dashboard
 	@TIDEGATE_SCREENSHOTS=$(CURDIR)/docs/pictures TEST=pictures:: $(LOOP) test
 
 semver: setup ## Compare the public API with that of the released version (cargo-semver-checks, installed into the cache)
 	@.ci/semver
 
-upgrade-test: setup ## Replace the processes and the job of a cluster of the released version with today's, one by one
+upgrade-test: setup ## Test a rolling upgrade of a cluster and its job from the released version to this checkout
 	released=$$(.ci/released) && cargo build $(NO_SQL) --bins --example visits && TIDEGATE_RELEASED=$$released \
 	  cargo test $(NO_SQL) --test cluster -- --ignored --nocapture --test-threads 1 handovers::released::
 
 advisories: setup ## Look for known vulnerabilities of the dependencies; needs the network
 	@.ci/deny advisories
 
-flink-clients: setup ## Let Flink's own command, dashboard and autoscaler manage a cluster, and check what they say
+flink-clients: setup ## Test a cluster with Flink's own CLI, dashboard and autoscaler
 	@.ci/flink-clients
 
-golden: setup ## Make a golden savepoint of today's format, NAME=n; see integration-tests/tests/golden/README.md
+golden: setup ## Create a golden savepoint NAME=n in the current format; see integration-tests/tests/golden/README.md
 	TIDEGATE_GOLDEN_KIND='$(KIND)' TIDEGATE_GOLDEN='$(or $(NAME),$(error name it: make golden NAME=0.2.0))' cargo test $(ALL) --test savepoints -- --ignored make_golden
 
 dist: setup ## Build a release in target/dist: an archive, a Debian package and a container image
