@@ -128,8 +128,8 @@ where
                     }
                 }
             }
-            // Results that are still awaited would follow the idle signal, so it waits for them.
-            Signal::Idle if self.present && self.op.awaits() => {
+            // These results would follow the idle signal, so it waits for them.
+            Signal::Idle if self.present && self.owes_results() => {
                 self.suspended = true;
                 self.held.push_back(signal);
                 Ok(())
@@ -154,6 +154,11 @@ where
                 Stage::signal(&mut self.down, signal)
             }
         }
+    }
+
+    /// Returns `true` if the operator has taken records whose results wait for a service, or for room.
+    fn owes_results(&self) -> bool {
+        self.op.awaits() || self.op.emitting() && !self.op.room()
     }
 
     fn emit_gathered(&mut self) -> Result {

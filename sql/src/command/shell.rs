@@ -4,6 +4,7 @@ use super::{Arguments, read_file};
 use crate::parse::{self, Purpose, Statement};
 use crate::script::{Extensions, Reader, Script};
 use crate::settings::Edition;
+use crate::tables::inference::INTERRUPTED;
 use rustyline::DefaultEditor;
 use rustyline::error::ReadlineError;
 use signal_hook::consts::SIGINT;
@@ -42,7 +43,7 @@ pub(super) fn run(arguments: &Arguments) -> Result {
         Error::user(format_args!("could not use the terminal: {error}"))
     };
     // With a handler, the shell outlives the signal that the terminal also sends to the query.
-    signal_hook::flag::register(SIGINT, Default::default()).map_err(|error| failed(&error))?;
+    signal_hook::flag::register(SIGINT, INTERRUPTED.clone()).map_err(|error| failed(&error))?;
     let mut editor = DefaultEditor::new().map_err(|error| failed(&error))?;
 
     let mut shell = Shell::default();

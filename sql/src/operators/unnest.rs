@@ -109,19 +109,6 @@ impl Operator<RowChange> for Unnest {
         self.resume(out)
     }
 
-    /// No row may follow this signal, so all leave now, even without room.
-    fn idle<C: Collector<RowChange>>(&mut self, out: &mut C) -> Result {
-        while self.emitting() {
-            self.budget = EmitBudget::default();
-            self.resume(out)?;
-        }
-        Ok(())
-    }
-
-    fn finish<C: Collector<RowChange>>(&mut self, out: &mut C) -> Result {
-        self.idle(out)
-    }
-
     fn room(&self) -> bool {
         self.waiting.is_empty()
     }

@@ -2,7 +2,8 @@
 
 use super::table::{self, TableDefinition};
 use super::{
-    Like, Path, Statement, column_list, expect, is_word, path, position, skip_comment, take,
+    Like, NameFilter, Path, Statement, column_list, expect, is_word, path, position, skip_comment,
+    take,
 };
 use crate::options::Setting;
 use crate::problem::{PlanResult, refuse};
@@ -85,7 +86,8 @@ pub struct Insert {
 /// The subject of a `SHOW` or `DESCRIBE`.
 pub enum Shown {
     /// All names of a kind, in the current database or catalog unless the path has another.
-    All(Object, Path),
+    All(Object, Path, NameFilter),
+    Catalog(String),
     Current(Object),
     Columns(Path),
     /// The columns of a file or a topic.
@@ -300,14 +302,18 @@ impl CommandParser<'_, '_> {
                 let object = self.object("S")?;
                 let place =
                     self.take_any(&["FROM", "IN"]).map(|_| path(self.parser)).transpose()?;
-                Ok(Shown::All(object, place.unwrap_or_default()))
+                Ok(Shown::All(object, place.unwrap_or_default(), NameFilter::parse(self.parser)?))
             }
         }
     }
 
     fn described(&mut self) -> PlanResult<Shown> {
+        // A table may have the name `catalog`.
+        let is_catalog =
+            matches!(self.parser.peek_nth_token(1).token, Token::Word(_)) && self.take("CATALOG");
         self.take("EXTENDED");
         Ok(match self.parser.peek_token().token {
+            _ if is_catalog => Shown::Catalog(path(self.parser)?.join(".")),
             Token::SingleQuotedString(_) => Shown::Sampled(self.parser.parse_literal_string()?),
             _ => Shown::Columns(path(self.parser)?),
         })

@@ -109,6 +109,7 @@ impl Like {
                 options.push(option.clone());
             }
         }
+        options.retain(|option| !own.reset.contains(&option.name));
         own.options.splice(..0, options);
 
         if other.watermark.is_some()

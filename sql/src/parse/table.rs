@@ -20,6 +20,8 @@ pub struct TableDefinition {
     pub key: Vec<String>,
     pub partitions: Vec<String>,
     pub options: Vec<Setting>,
+    /// The names of the options that an `ALTER TABLE` removes.
+    pub reset: Vec<String>,
     pub like: Option<Like>,
 }
 
@@ -91,9 +93,13 @@ pub fn changes(parser: &mut Parser<'_>, zone: LocalZone) -> PlanResult<TableDefi
     if !table.options.is_empty() {
         return Ok(table);
     }
+    if take(parser, "RESET") {
+        list(parser, |parser| quoted(parser).map(|name| table.reset.push(name)))?;
+        return Ok(table);
+    }
     if !take(parser, "ADD") && !take(parser, "MODIFY") {
         refuse!(
-            "ALTER TABLE takes SET, ADD, MODIFY or RENAME TO; for other changes, DROP the table and create it again"
+            "ALTER TABLE takes SET, RESET, ADD, MODIFY or RENAME TO; for other changes, DROP the table and create it again"
         );
     }
 

@@ -29,16 +29,24 @@ impl Script {
         let [catalog, database] = &namespaces.current;
 
         Ok(match shown {
-            Shown::All(Object::Catalog, _) => list("catalog", namespaces.catalogs.keys().cloned()),
-            Shown::All(Object::Database, path) => {
-                list("database", namespaces.databases_in(path.first().unwrap_or(catalog)))
+            Shown::All(object, path, filter) => {
+                let (kind, names) = match object {
+                    Object::Catalog => ("catalog", namespaces.catalogs.keys().cloned().collect()),
+                    Object::Database => {
+                        ("database", namespaces.databases_in(path.first().unwrap_or(catalog)))
+                    }
+                    Object::Function => {
+                        ("function", self.catalog.functions.listed().into_iter().collect())
+                    }
+                    Object::View => ("view", self.catalog.names_in(&path, object)),
+                    Object::Table => ("table", self.catalog.names_in(&path, object)),
+                };
+                list(kind, names.into_iter().filter(|name| filter.accepts(name)))
             }
-            Shown::All(Object::Function, _) => list("function", self.catalog.functions.listed()),
-            Shown::All(Object::View, path) => {
-                list("view", self.catalog.names_in(&path, Object::View))
-            }
-            Shown::All(Object::Table, path) => {
-                list("table", self.catalog.names_in(&path, Object::Table))
+            Shown::Catalog(name) => {
+                let [name, database] = namespaces.first_database(&name)?;
+                let kind = namespaces.foreign_type(&name).unwrap_or("generic_in_memory".to_owned());
+                aligned(["name", "type", "default database"], [[name, kind, database]].into_iter())
             }
             Shown::Current(Object::Catalog) => list("current catalog", [catalog.clone()]),
             Shown::Current(_) => list("current database", [database.clone()]),

@@ -133,8 +133,7 @@ impl Files {
 
         let Declaration { options, mut partitions, table, .. } = declared;
         // Files need a column, so these stay flat.
-        if table.physical().iter().all(|column| partitions.contains(table.columns[*column].name()))
-        {
+        if columns_inside(table, partitions).is_empty() {
             partitions = &[];
         }
 
@@ -168,7 +167,7 @@ impl Files {
     }
 
     /// Returns the columns that its reader must take from folders. Parquet's does so by itself.
-    pub(super) fn folder_columns(&self, reading: &Reading<'_>) -> Vec<FolderColumn> {
+    fn folder_columns(&self, reading: &Reading<'_>) -> Vec<FolderColumn> {
         let table = reading.table;
         let inside = self.read_from_files(table);
         let outside = table.physical().into_iter().filter(|column| !inside.contains(column));
@@ -182,11 +181,10 @@ impl Files {
     }
 
     fn read_from_files(&self, table: &Table) -> Vec<usize> {
-        let mut columns = table.physical();
-        if self.format.kind != Kind::Parquet {
-            columns.retain(|column| !self.partitions.contains(table.columns[*column].name()));
-        }
-        columns
+        columns_inside(
+            table,
+            if self.format.kind == Kind::Parquet { &[] } else { &self.partitions },
+        )
     }
 
     /// Returns `true` if some of its files may be those that another table writes.
@@ -290,6 +288,7 @@ impl TableConnector for Files {
 
     fn read(&self, reading: &Reading<'_>) -> PlanResult<Rows> {
         let Files { path, format, .. } = self;
+        let reading = Reading { folders: self.folder_columns(reading), ..reading.clone() };
         let table = reading.table;
         let on_error = format.rules.on_error(&reading.on_error);
 
@@ -341,12 +340,10 @@ impl TableConnector for Files {
         let Files { path, format, .. } = self;
         format.check_writable(&[ENCODING, SKIP_LINES])?;
 
-        let partitions =
-            self.partitions.iter().filter(|_| has_folders).map(|name| table.column(name));
-        let partitions = partitions.collect::<PlanResult<Vec<_>>>()?;
-        let folders: Vec<_> = partitions.iter().map(|column| folder_of(table, *column)).collect();
-        let inside: Vec<_> =
-            table.physical().into_iter().filter(|column| !partitions.contains(column)).collect();
+        let partitions = if has_folders { &self.partitions[..] } else { &[] };
+        let folders = partitions.iter().map(|name| Ok(folder_of(table, table.column(name)?)));
+        let folders = folders.collect::<PlanResult<Vec<_>>>()?;
+        let inside = columns_inside(table, partitions);
         let columns = table.fields(&inside);
 
         let (layout, rows) = match format.kind {
@@ -395,6 +392,13 @@ impl TableConnector for Files {
             _ => self.add_sink(records, FileSink::json_lines(path), folders),
         })
     }
+}
+
+/// Returns the columns that files have, if their folders have the `partitions`.
+fn columns_inside(table: &Table, partitions: &[String]) -> Vec<usize> {
+    let mut columns = table.physical();
+    columns.retain(|column| !partitions.contains(table.columns[*column].name()));
+    columns
 }
 
 /// Names one level of folders for a row.

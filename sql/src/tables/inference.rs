@@ -8,6 +8,8 @@ mod values;
 
 pub use csv_columns::check_header;
 
+pub use topic::INTERRUPTED;
+
 use super::Table;
 use super::files::Files;
 use super::format::{Format, Kind};

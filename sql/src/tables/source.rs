@@ -29,6 +29,7 @@ impl Stop {
 }
 
 /// A table that a job is about to read.
+#[derive(Clone)]
 pub struct Reading<'a> {
     pub env: &'a StreamEnv,
     pub table: &'a Table,
@@ -40,6 +41,8 @@ pub struct Reading<'a> {
     pub is_awaited: bool,
     /// The source saves these beside its own.
     pub parameters: StateParameters,
+    /// The columns that rows get from the path of their file.
+    pub folders: Vec<FolderColumn>,
 }
 
 /// The way in which the fields of a record find their columns.
@@ -65,6 +68,7 @@ impl<'a> Reading<'a> {
             stop,
             is_awaited: false,
             parameters: StateParameters::default(),
+            folders: Vec::new(),
         }
     }
 
@@ -113,16 +117,11 @@ impl<'a> Reading<'a> {
             .filter_map(|metadata| Some((self.index_of(metadata.column)?, metadata.zone)))
             .collect();
 
-        let folders = self
-            .table
-            .connector_as::<super::files::Files>()
-            .map(|files| files.folder_columns(self));
-
         let source = TableSource {
             inner,
             layout,
             times,
-            folders: folders.unwrap_or_default(),
+            folders: self.folders.clone(),
             stop: self.stop.clone(),
             is_awaited: self.is_awaited,
             key: self.table.key_names().join(", "),
@@ -331,6 +330,7 @@ impl<R: SourceReader<Item: IntoChange>> SourceReader for TableReader<R> {
         dead_letters() -> u64;
         progress() -> Option<(u64, u64)>;
         pending() -> Option<u64>;
+        has_caught_up() -> bool;
         partition_count() -> u32;
         needs_checkpoint() -> bool;
         positions() -> Vec<String>;

@@ -4,13 +4,21 @@ use super::{SAMPLE_ROWS, json_columns};
 use crate::options::Setting;
 use crate::parse::TableDefinition;
 use crate::problem::{PlanResult, refuse};
-use crate::row::{text, types};
+use crate::row::{Row, text, types};
 use crate::tables::source::{Reading, collect};
 use crate::tables::{CONNECTORS, Table};
 use arrow::datatypes::{DataType, Fields};
-use tidegate::prelude::OnError;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, LazyLock};
+use std::thread;
+use tidegate::prelude::*;
 
 pub const SCHEME: &str = "kafka://";
+
+/// Ends the wait for a sample. The shell sets it on Ctrl-C, which ends any other process.
+pub static INTERRUPTED: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 pub fn table_of(url: &str) -> PlanResult<Table> {
     let parts = url.trim_start_matches(SCHEME).split_once('/');
@@ -31,9 +39,7 @@ pub fn table_of(url: &str) -> PlanResult<Table> {
         vec![types::column("text", DataType::Utf8)].into(),
         &[place, for_sample].concat(),
     )?;
-    let rows = collect(SAMPLE_ROWS, |env, stop| {
-        Reading::new(env, &texts, &[0], OnError::Skip, stop).start()
-    })?;
+    let rows = sample(texts)?;
     let inferred = json_columns::of_messages(url, rows.iter().map(|row| row[0].text()))?;
     if inferred.columns.is_empty() {
         refuse!(
@@ -46,6 +52,24 @@ pub fn table_of(url: &str) -> PlanResult<Table> {
     let table = declare(url, inferred.columns.into(), &options)?;
     let inferred_declaration = Some(declaration(topic, &table.columns, &options));
     Ok(Table { doubts: inferred.doubts, inferred_declaration, ..table })
+}
+
+/// Returns the first messages. Requests to a broker can't be cancelled, so an interrupted thread is left to its timeout.
+fn sample(texts: Table) -> Result<Vec<Row>> {
+    INTERRUPTED.store(false, Relaxed);
+    let reader = thread::Builder::new().name("sample".to_owned()).spawn(move || {
+        collect(SAMPLE_ROWS, |env, stop| {
+            Reading::new(env, &texts, &[0], OnError::Skip, stop).start()
+        })
+    })?;
+
+    while !reader.is_finished() {
+        if INTERRUPTED.load(Relaxed) {
+            return Err(Error::user("interrupted while the topic was read to find its columns"));
+        }
+        thread::park_timeout(POLL_INTERVAL);
+    }
+    reader.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
 fn declare(name: &str, columns: Fields, options: &[(&str, &str)]) -> PlanResult<Table> {
