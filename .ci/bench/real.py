@@ -1,4 +1,4 @@
-"""Runs the jobs of examples/real_jobs on Tidegate, Flink, a bare loop and DuckDB, in turns. Prints medians."""
+"""Runs the jobs of integration-tests/benchmarks/real_jobs on Tidegate, Flink, a bare loop and DuckDB, in turns. Prints medians."""
 
 import argparse
 import contextlib

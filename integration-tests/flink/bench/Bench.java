@@ -25,7 +25,7 @@ import org.apache.flink.table.api.bridge.java.StreamTableEnvironment;
 import org.apache.flink.util.Collector;
 
 /**
- * Jobs of examples/nexmark and examples/recovery.rs, with the same events and fields, as a user of Flink writes them.
+ * Jobs of integration-tests/benchmarks/nexmark and integration-tests/benchmarks/recovery.rs, with the same events and fields, as a user of Flink writes them.
  *
  * <p>Arguments: `count`, `q5`, `q5-sql` or `q18`, and the number of events; or `recovery`, the keys, and the events per second.
  */

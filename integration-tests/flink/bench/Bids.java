@@ -1,4 +1,4 @@
-/** The fields of the bids that examples/nexmark/generator.rs makes with the seed 0, by the number of their event. */
+/** The fields of the bids that integration-tests/benchmarks/nexmark/generator.rs makes with the seed 0, by the number of their event. */
 class Bids {
   static final long GOLDEN = 0x9E3779B97F4A7C15L;
   private static final long ROUND = 50, FIRST_ID = 1000, HOT_STEP = 100, OFFSET = scramble(0);

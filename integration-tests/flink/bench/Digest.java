@@ -4,7 +4,7 @@ import org.apache.flink.api.common.functions.RichFlatMapFunction;
 import org.apache.flink.api.java.tuple.Tuple;
 import org.apache.flink.util.Collector;
 
-/** Counts rows and adds their hashes up, as examples/nexmark/digest.rs does. The job's accumulators have the results. */
+/** Counts rows and adds their hashes up, as integration-tests/benchmarks/nexmark/digest.rs does. The job's accumulators have the results. */
 class Digest<T extends Tuple> extends RichFlatMapFunction<T, Long> {
   private static final long START = 0x243F6A8885A308D3L, FINAL = 0xD6E8FEB86659FD93L;
 

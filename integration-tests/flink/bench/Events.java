@@ -18,7 +18,7 @@ import org.apache.flink.core.io.InputStatus;
 import org.apache.flink.core.io.SimpleVersionedSerializer;
 
 /**
- * The source of examples/nexmark: the subtasks take turns in making the events of one millisecond, and a watermark follows each
+ * The source of integration-tests/benchmarks/nexmark: the subtasks take turns in making the events of one millisecond, and a watermark follows each
  * such stripe. Flink's own splits of numbers keep the positions, so the source needs no enumerator of its own.
  */
 class Events<T> implements Source<T, NumberSequenceSplit, Collection<NumberSequenceSplit>> {

@@ -24,7 +24,7 @@ import org.apache.flink.util.Collector;
 import org.apache.flink.util.ParameterTool;
 
 /**
- * The jobs of examples/real_jobs on Flink. Each line of the input has the options of a job, between tabs, so that one JVM
+ * The jobs of integration-tests/benchmarks/real_jobs on Flink. Each line of the input has the options of a job, between tabs, so that one JVM
  * can warm up over many jobs. It prints "done" after each. An unbounded job runs until the next line.
  */
 public class RealJobs {
@@ -129,7 +129,7 @@ public class RealJobs {
     }
 
     static String schema(String record) throws IOException {
-        return Files.readString(Path.of("examples/real_jobs", record + ".avsc"));
+        return Files.readString(Path.of("integration-tests/benchmarks/real_jobs", record + ".avsc"));
     }
 
     /** Sums into an array, so that no number is boxed. */

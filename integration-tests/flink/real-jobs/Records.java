@@ -8,7 +8,7 @@ import org.apache.flink.avro.shaded.org.apache.avro.generic.GenericRecord;
 import org.apache.flink.formats.avro.AvroDeserializationSchema;
 import org.apache.flink.formats.avro.AvroSerializationSchema;
 
-/** The records of examples/real_jobs as POJOs, which Flink passes between tasks faster than Avro's own types. */
+/** The records of integration-tests/benchmarks/real_jobs as POJOs, which Flink passes between tasks faster than Avro's own types. */
 public class Records {
     public abstract static class Message {
         public String customer;
