@@ -65,7 +65,7 @@ impl AlignmentBoard {
         members.push(mine.clone());
         drop(members);
 
-        AlignmentMember { group, mine, max_drift: alignment.max_drift }
+        AlignmentMember { group, mine, max_drift: alignment.max_drift, ends_on_drop: true }
     }
 
     /// Removes all groups. New ones have members in other processes too.
@@ -104,6 +104,8 @@ pub struct AlignmentMember {
     group: Arc<Group>,
     mine: Arc<AtomicI64>,
     max_drift: Duration,
+    /// `false` if the others must keep waiting after a failure, until the next attempt joins.
+    pub(crate) ends_on_drop: bool,
 }
 
 impl AlignmentMember {
@@ -141,7 +143,9 @@ impl AlignmentMember {
 
 impl Drop for AlignmentMember {
     fn drop(&mut self) {
-        self.end();
+        if self.ends_on_drop {
+            self.end();
+        }
     }
 }
 

@@ -21,6 +21,7 @@ mod mistakes;
 mod partition;
 mod process;
 mod results;
+mod running;
 mod same_window;
 mod sealed;
 mod shown;
@@ -38,10 +39,12 @@ pub use by_hand::{ActorGraph, KeyedVertexHandle, Nothing, Outlet, SideHandle, Ve
 pub use changes::GroupedRows;
 pub use connect::{ConnectedStreams, KeyedConnectedStreams};
 pub use joins::{
-    AsOfJoined, ByWindow, CoGroup, InnerJoin, IntervalJoined, IntervalMatch, JoinedStreams,
-    LeftOuterJoin, Offset, WindowedJoin,
+    AsOfJoined, ByWindow, CoGroup, ForeignKey, FullOuterJoin, InnerJoin, IntervalJoined,
+    IntervalMatch, JoinedStreams, JoinedTables, LeftOuterJoin, Offset, OuterIntervalJoined,
+    SameKey, WindowedJoin,
 };
 pub use keyed::{KeyedStream, KeyedUpstream};
+pub use running::FramedStream;
 pub use sinks::SinkHandle;
 pub use split::{BoxedUpstream, Branches};
 pub use stream::{DataStream, GraphPosition, from_source};

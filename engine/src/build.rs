@@ -527,6 +527,14 @@ impl OpenContext<'_> {
         Ok(self.build.stats.alignment.join(alignment))
     }
 
+    /// Adds this subtask to the group in which one stream waits for the end of another.
+    pub(crate) fn join_sequence(&self, group: &str) -> AlignmentMember {
+        let group = WatermarkAlignment { group: group.to_owned(), max_drift: Default::default() };
+        let mut member = self.build.stats.alignment.join(&group);
+        member.ends_on_drop = false;
+        member
+    }
+
     /// Returns the tracker by which a source tells the watermark strategy of the same vertex about its splits.
     pub fn split_tracker(&self) -> SplitTracker {
         let vertex = self.build.job.vertex_of(self.operator);

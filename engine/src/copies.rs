@@ -9,7 +9,8 @@ mod sender;
 pub use sender::MarkSender;
 
 use crate::graph::{
-    ALIGNED_KIND, JobGraph, OLD_ROWS_KIND, OperatorId, PASS_KIND, SOURCE_KIND, WATERMARKS_KIND,
+    ALIGNED_KIND, FOLLOWER_KIND, JobGraph, LEADER_KIND, OLD_ROWS_KIND, OperatorId, PASS_KIND,
+    SOURCE_KIND, WATERMARKS_KIND,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeSet, HashMap};
@@ -21,6 +22,8 @@ const PASSING_KINDS: &[&str] = &[
     PASS_KIND,
     WATERMARKS_KIND,
     ALIGNED_KIND,
+    LEADER_KIND,
+    FOLLOWER_KIND,
     JobGraph::ROWS_KIND,
     "filter",
     "filter_map",

@@ -32,11 +32,25 @@ pub(crate) const PASS_KIND: &str = "pass";
 /// The kind of operators that generate aligned watermarks.
 pub const ALIGNED_KIND: &str = "aligned watermarks";
 
+/// The kind of operators that hold their source back until another stream has ended.
+pub const FOLLOWER_KIND: &str = "followed_by";
+/// The kind of the last operator of that other stream.
+pub(crate) const LEADER_KIND: &str = "read first";
+
 // The kinds of operators whose changes always have the previous version of their row.
 pub(crate) const OLD_ROWS_KIND: &str = "with_old_rows";
 pub(crate) const LATEST_KIND: &str = "latest";
 pub(crate) const TOP_KIND: &str = "top";
 pub(crate) const GROUPS_KIND: &str = "groups";
+pub(crate) const RUNNING_KIND: &str = "running aggregate";
+pub(crate) const TABLE_JOIN_KIND: &str = "join_table";
+
+pub(crate) fn adds_old_rows(kind: &str) -> bool {
+    matches!(
+        kind,
+        OLD_ROWS_KIND | LATEST_KIND | TOP_KIND | GROUPS_KIND | RUNNING_KIND | TABLE_JOIN_KIND
+    )
+}
 
 /// Returns `true` if each way to a vertex passes an operator that adds the previous versions of rows to changes.
 ///
@@ -51,7 +65,7 @@ pub(crate) fn has_old_rows(
     let first = vertices[vertex.0 as usize].operators.first();
 
     match first.map(|operator| operators[operator.0 as usize].kind.as_str()) {
-        Some(OLD_ROWS_KIND | LATEST_KIND | TOP_KIND | GROUPS_KIND) => true,
+        Some(kind) if adds_old_rows(kind) => true,
         Some(SOURCE_KIND) => false,
         _ => edges
             .iter()
@@ -243,6 +257,12 @@ impl JobGraph {
     /// Returns the vertex of an operator.
     pub fn vertex_of(&self, operator: OperatorId) -> VertexId {
         self.operators[operator.0 as usize].vertex
+    }
+
+    /// Returns `true` if an operator runs in the vertex of its source.
+    pub(crate) fn is_at_source(&self, operator: OperatorId) -> bool {
+        let first = self.vertices[self.vertex_of(operator).0 as usize].operators.first();
+        first.is_some_and(|first| self.operators[first.0 as usize].kind == SOURCE_KIND)
     }
 
     /// Returns the reason why operators of this vertex can't be aligned, if there is one. An aligned operator must be

@@ -18,17 +18,22 @@ mod groups;
 mod inspect;
 mod interleaved;
 mod interval_join;
+#[doc(hidden)]
+pub mod join;
 mod keyed_broadcast_process;
 mod keyed_process;
 mod map;
 mod old_rows;
 mod ordered;
+pub mod over;
 mod process;
 mod quarantine;
 mod reduce;
+mod running;
 mod sampled;
 mod scheduled;
 mod selection;
+mod sequence;
 mod stage_member;
 mod try_flat_map;
 mod waiting;
@@ -59,10 +64,12 @@ pub use ordered::InEventTimeOrder;
 pub use process::{Process, ProcessFactory};
 pub use quarantine::Quarantine;
 pub use reduce::Reduce;
+pub(crate) use running::RunningAggregate;
 pub use sampled::Sampled;
 #[doc(hidden)]
 pub use scheduled::{Entry, Scheduled};
 pub use selection::{Latest, Rule, Selection};
+pub(crate) use sequence::{Follower, Leader, Membership, sequence_problem};
 pub(crate) use stage_member::StageMember;
 pub use try_flat_map::TryFlatMap;
 

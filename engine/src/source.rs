@@ -17,7 +17,7 @@ use crate::checkpoint::{
 };
 use crate::error::{Error, Result};
 use crate::observe::SubtaskStats;
-use crate::splits::SplitTracker;
+use crate::splits::{Backlog, SplitTracker};
 use crate::stage::{Collector, Head, Poll, Stage, Turn};
 use crate::time::Timestamp;
 use std::any::Any;
@@ -140,6 +140,13 @@ pub trait SourceReader: 'static {
         true
     }
 
+    /// Tells what a poll without records proves, for event time that follows the clock. A reader that also finds none while its
+    /// system is down must implement this.
+    fn known_backlog(&mut self) -> Backlog {
+        let is_empty = self.has_caught_up() && self.pending().unwrap_or(0) == 0;
+        if is_empty { Backlog::NoneNow } else { Backlog::Unknown }
+    }
+
     /// Returns the number of its partitions: inputs that can't have a second reader. The autoscaler starts no subtasks that
     /// would get none. 0 if the input can be divided at will. Called in each turn, so it must not block.
     fn partition_count(&self) -> u32 {
@@ -231,6 +238,9 @@ const STOP_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 /// Interval at which a source checks whether a checkpoint has its start position.
 const START_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
+/// Interval at which an empty source is read while event time follows the clock.
+const CLOCK_INTERVAL: Duration = Duration::from_millis(200);
+
 impl<S: Source, D> SourceHead<S, D> {
     /// Creates the head for a reader; `None` in subtasks beyond the source's parallelism.
     pub fn new(
@@ -279,6 +289,16 @@ impl<S: Source, D> SourceHead<S, D> {
     #[cold]
     fn without_record(&self, error: Error) -> Error {
         error.at(&self.name).without_record()
+    }
+
+    /// Tells the watermark strategy whether a read has shown the input to be empty, and shortens the wait for the next one.
+    fn report_backlog(&mut self, found: Poll) -> Poll {
+        let (Poll::Wait(time), Some(reader)) = (found, &mut self.reader) else { return found };
+        let is_reachable = self.stats.silence_ms.load(Relaxed) == 0 && !self.splits.is_stalled();
+        let backlog = if is_reachable { reader.known_backlog() } else { Backlog::Unknown };
+
+        self.splits.report_whole_backlog(backlog);
+        if backlog == Backlog::NoneNow { Poll::Wait(time.min(CLOCK_INTERVAL)) } else { found }
     }
 
     /// Takes a snapshot of the reader's positions.
@@ -427,7 +447,7 @@ impl<S: Source, D: Collector<S::Item> + Stage> Head for SourceHead<S, D> {
                 Stage::signal(&mut self.down, Signal::EndOfInput)?;
             }
         }
-        Ok(found)
+        Ok(if self.splits.follows_clock() { self.report_backlog(found) } else { found })
     }
 
     fn trigger(&mut self, barrier: Barrier) -> Result {

@@ -6,6 +6,7 @@
 //! meanwhile.
 
 use crate::sync::Mutex;
+use crate::time::Timestamp;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -30,7 +31,19 @@ struct Inner {
     is_stalled: AtomicBool,
     /// `true` if a watermark strategy follows the source.
     is_watched: AtomicBool,
+    follows_clock: AtomicBool,
     activity: Mutex<Activity>,
+}
+
+/// A source's knowledge of the records that wait for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Backlog {
+    /// There may be some, as during an outage.
+    Unknown,
+    /// It has emitted all that its input had at this time of the clock.
+    NoneAt(Timestamp),
+    /// There are none now, and asking again costs nothing.
+    NoneNow,
 }
 
 /// Tells quiet splits from those whose records only wait, which the clock can't while the subtask is held back.
@@ -41,12 +54,29 @@ pub(crate) struct Activity {
     empty_split_reads: Vec<u64>,
     /// The splits whose records an operator before the strategy still holds, by operator.
     delayed: Vec<Vec<usize>>,
+    /// The reports since the strategy's last turn, by split.
+    backlogs: Vec<Option<Backlog>>,
+    /// The report since that turn for the whole source.
+    backlog: Option<Backlog>,
+    /// `true` if only the reports by split count.
+    has_split_backlogs: bool,
 }
 
 impl Activity {
     /// Returns the number of reads so far that found no record in a split.
     pub fn empty_reads(&self, split: usize) -> u64 {
         self.empty_reads + self.empty_split_reads.get(split).copied().unwrap_or(0)
+    }
+
+    /// Returns the report on a split since the strategy's last turn.
+    pub fn backlog(&self, split: usize, now: Timestamp) -> Option<Backlog> {
+        let report =
+            if self.has_split_backlogs { *self.backlogs.get(split)? } else { self.backlog };
+        if report == Some(Backlog::NoneNow) { Some(Backlog::NoneAt(now)) } else { report }
+    }
+
+    pub fn is_any_delayed(&self) -> bool {
+        self.delayed.iter().any(|splits| !splits.is_empty())
     }
 
     pub fn is_delayed(&self, split: usize) -> bool {
@@ -178,6 +208,40 @@ impl SplitTracker {
     /// Reports that the source has no record at all now.
     pub(crate) fn found_all_empty(&self) {
         self.0.activity.lock().empty_reads += 1;
+    }
+
+    /// Returns `true` if event time follows the clock while the source has no backlog.
+    pub fn follows_clock(&self) -> bool {
+        self.0.follows_clock.load(Relaxed)
+    }
+
+    pub(crate) fn follow_clock(&self) {
+        self.0.follows_clock.store(true, Relaxed);
+    }
+
+    /// Reports the backlog of a split. Once a source does so, that of its whole reader no longer counts.
+    pub fn report_backlog(&self, split: usize, backlog: Backlog) {
+        let Activity { backlogs, has_split_backlogs, .. } = &mut *self.0.activity.lock();
+        *has_split_backlogs = true;
+        backlogs.resize(backlogs.len().max(split + 1), None);
+
+        // The strategy must hear of each interruption.
+        if backlogs[split] != Some(Backlog::Unknown) {
+            backlogs[split] = Some(backlog);
+        }
+    }
+
+    pub(crate) fn report_whole_backlog(&self, backlog: Backlog) {
+        self.0.activity.lock().backlog = Some(backlog);
+    }
+
+    /// Reads the reports on backlogs, and removes them.
+    pub(crate) fn take_backlogs<R>(&self, read: impl FnOnce(&Activity) -> R) -> R {
+        let mut activity = self.0.activity.lock();
+        let result = read(&activity);
+        activity.backlogs.clear();
+        activity.backlog = None;
+        result
     }
 
     pub(crate) fn with_activity<R>(&self, read: impl FnOnce(&Activity) -> R) -> R {

@@ -11,6 +11,7 @@ use std::marker::PhantomData;
 use std::time::Duration;
 
 mod assign;
+mod by_clock;
 mod per_split;
 mod quiet;
 
@@ -120,6 +121,7 @@ pub struct WatermarkStrategy<T, G, A = SourceTimestamps> {
     generator: G,
     assigner: A,
     idle_after: Option<Duration>,
+    clock_delay: Option<Duration>,
     alignment: Option<WatermarkAlignment>,
     record: PhantomData<fn(T)>,
 }
@@ -130,6 +132,7 @@ impl<T, G: Clone, A: Clone> Clone for WatermarkStrategy<T, G, A> {
             generator: self.generator.clone(),
             assigner: self.assigner.clone(),
             idle_after: self.idle_after,
+            clock_delay: self.clock_delay,
             alignment: self.alignment.clone(),
             record: PhantomData,
         }
@@ -173,6 +176,7 @@ impl<T, G> WatermarkStrategy<T, G> {
             generator,
             assigner: SourceTimestamps,
             idle_after: None,
+            clock_delay: None,
             alignment: None,
             record: PhantomData,
         }
@@ -182,8 +186,15 @@ impl<T, G> WatermarkStrategy<T, G> {
 impl<T, G, A> WatermarkStrategy<T, G, A> {
     /// Reads each record's event time with `assigner`, such as `|o: &Order| o.order_time`.
     pub fn timestamps<B: TimestampAssigner<T>>(self, assigner: B) -> WatermarkStrategy<T, G, B> {
-        let WatermarkStrategy { generator, idle_after, alignment, .. } = self;
-        WatermarkStrategy { generator, assigner, idle_after, alignment, record: PhantomData }
+        let WatermarkStrategy { generator, idle_after, clock_delay, alignment, .. } = self;
+        WatermarkStrategy {
+            generator,
+            assigner,
+            idle_after,
+            clock_delay,
+            alignment,
+            record: PhantomData,
+        }
     }
 
     /// Marks a subtask as idle after `timeout` of processing time without records. Others don't wait for its watermark
@@ -191,6 +202,26 @@ impl<T, G, A> WatermarkStrategy<T, G, A> {
     pub fn idle_after(mut self, timeout: Duration) -> Self {
         self.idle_after = Some(timeout);
         self
+    }
+
+    /// Lets event time advance in a quiet input, so that its last windows close. Once a partition has been empty for `delay`, its
+    /// watermark follows the machine's clock at that distance. A backlog or an outage stops it.
+    ///
+    /// Choose a delay in which any record reaches the input; an older one is late. The strategy must directly follow its source.
+    /// This replaces [`WatermarkStrategy::idle_after`], which would leave a partition behind during an outage.
+    ///
+    /// ```
+    /// use tidegate::prelude::*;
+    ///
+    /// let strategy = WatermarkStrategy::<u64, _>::monotonous().follow_clock(Duration::from_secs(30));
+    /// ```
+    pub fn follow_clock(mut self, delay: Duration) -> Self {
+        self.clock_delay = Some(delay);
+        self
+    }
+
+    pub(crate) fn follows_clock(&self) -> bool {
+        self.clock_delay.is_some()
     }
 
     /// Aligns all sources of the job that name the same group. A subtask whose watermark is more than `max_drift` ahead

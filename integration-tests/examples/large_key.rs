@@ -2,7 +2,7 @@
 
 use clap::{Parser, ValueEnum};
 use tidegate::prelude::*;
-use tidegate::window::{Count, distinct, max, min, top};
+use tidegate::window::{Count, Frame, distinct, max, min, top};
 
 #[derive(Clone, Copy, ValueEnum)]
 enum Kind {
@@ -16,6 +16,9 @@ enum Kind {
     Distinct,
     Top,
     Sessions,
+    Frames,
+    OuterJoin,
+    ForeignKey,
 }
 
 #[derive(Parser)]
@@ -134,6 +137,16 @@ fn main() -> Result {
         Kind::Extremes => discard(rows().aggregate((min(u64::clone), max(u64::clone)))),
         Kind::Distinct => discard(rows().aggregate(distinct(u64::clone))),
         Kind::Top => discard(rows().aggregate(top(10, u64::clone))),
+        Kind::Frames => {
+            discard(keyed("a").over(Frame::rows(records as u32 / 10)).aggregate(max(u64::clone)))
+        }
+        Kind::OuterJoin => {
+            discard(keyed("a").interval_join(keyed("b")).between(0, 1).left_outer().map(|a, _| *a))
+        }
+        Kind::ForeignKey => {
+            let partner = env.source("partner", Values::new([Change::upsert(0_u8, 1_u64)]));
+            discard(numbers("rows").map(upsert).join_table(partner).on(|_| 0_u8).map(|a, b| a + b))
+        }
         Kind::Sessions => discard(keyed("a").window(Session::event_time(gap)).aggregate(Count)),
     }
     env.execute("large key").map(drop)

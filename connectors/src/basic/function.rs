@@ -10,6 +10,7 @@ use tidegate_engine::checkpoint::{StateParameters, codec};
 use tidegate_engine::clock::Clock;
 use tidegate_engine::error::Result;
 use tidegate_engine::source::{Source, SourceReader};
+use tidegate_engine::splits::Backlog;
 use tidegate_engine::stage::{Collector, Poll};
 use tidegate_engine::time::Timestamp;
 
@@ -476,6 +477,15 @@ where
             None if self.done => Poll::End,
             None => Poll::Read(0),
         })
+    }
+
+    /// The function has just found nothing. It must not be called before its pause is over.
+    fn known_backlog(&mut self) -> Backlog {
+        if self.pending().unwrap_or(0) == 0 {
+            Backlog::NoneAt(Clock::System.now())
+        } else {
+            Backlog::Unknown
+        }
     }
 
     fn position(&self) -> String {

@@ -298,6 +298,11 @@ impl<D: Deserializer> Source for KafkaSource<D> {
 
         let enumerator = Enumerator {
             consumer: consumer.clone(),
+            uncommitted: context
+                .split_tracker()
+                .follows_clock()
+                .then(|| clients.uncommitted())
+                .transpose()?,
             contact,
             search: self.search.clone(),
             servers: self.servers.clone(),

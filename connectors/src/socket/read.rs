@@ -41,6 +41,10 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
+    pub(crate) fn is_connected(&self) -> bool {
+        self.connection.lock().is_some()
+    }
+
     /// Stops the thread, even while it waits for data. Returns `false` if it has no connection: it may be connecting,
     /// and stops after that.
     pub(crate) fn stop(&self) -> bool {

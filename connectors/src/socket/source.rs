@@ -10,11 +10,13 @@ use tidegate_engine::build::OpenContext;
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::observe::RecordTap;
 use tidegate_engine::source::{Source, SourceReader};
+use tidegate_engine::splits::Backlog;
 use tidegate_engine::stage::{Collector, Poll};
 use tidegate_engine::time::Timestamp;
 
 /// Longest wait of a reader. Usually its waker ends it earlier.
 const MAX_IDLE_WAIT: Duration = Duration::from_secs(60);
+const CONNECT_WAIT: Duration = Duration::from_secs(1);
 /// The most events that wait for the subtask.
 const MAX_QUEUED_EVENTS: usize = 16;
 
@@ -251,6 +253,8 @@ impl<D> SocketReader<D> {
         }
 
         match events.poll()? {
+            // A new connection wakes nobody.
+            Received::Pending if !self.shared.is_connected() => Ok(Some(Poll::Wait(CONNECT_WAIT))),
             Received::Pending => Ok(Some(Poll::Wait(MAX_IDLE_WAIT))),
             Received::End => {
                 self.events = None;
@@ -335,6 +339,10 @@ impl<D: Decoder> SourceReader for SocketReader<D> {
             self.at += length;
         }
         Ok(Poll::Read(emitted))
+    }
+
+    fn known_backlog(&mut self) -> Backlog {
+        if self.shared.is_connected() { Backlog::NoneNow } else { Backlog::Unknown }
     }
 
     fn position(&self) -> String {

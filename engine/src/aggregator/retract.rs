@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::ops::{Add, Sub};
 
-/// An aggregate of rows that may be updated and deleted, for `group_by`.
+/// An aggregate of rows that may be updated and deleted, for `group_by` and `over`.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` can't take a changed row out of its result",
     note = "use `Count`, `count_if`, `sum`, `avg`, `min`, `max`, `distinct`, `top`, `filtered` or a tuple of them, or implement `Retract`"

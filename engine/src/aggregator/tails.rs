@@ -90,6 +90,16 @@ impl Tails {
         self.parts.iter_mut().try_for_each(|part| part.clear(group))
     }
 
+    /// Drops the pages of any group.
+    #[inline]
+    pub(crate) fn clear_any(&mut self, group: &dyn Any) -> Result {
+        // A higher limit means that no head has been cut yet.
+        if let Some(pages) = self.pages.as_mut().filter(|_| self.min_head <= LIMITS.head) {
+            pages.clear(group)?;
+        }
+        self.parts.iter_mut().try_for_each(|part| part.clear_any(group))
+    }
+
     pub(crate) fn state(&mut self, entry: ShapeOfEntry, state: &mut StateVisitor<'_>) -> Result {
         if let Some(pages) = &mut self.pages {
             pages.state(entry, state)?;

@@ -18,9 +18,13 @@ use std::time::Duration;
 
 mod as_of;
 mod interval;
+mod outer;
+mod tables;
 
 pub use as_of::{AsOfJoined, LeftOuterJoin};
 pub use interval::{IntervalJoined, Offset};
+pub use outer::{FullOuterJoin, OuterIntervalJoined};
+pub use tables::{ForeignKey, JoinedTables, SameKey};
 
 /// Joins pair by pair: one record of each stream, with the same key and window.
 #[derive(Clone, Copy, Debug)]

@@ -1,7 +1,7 @@
 //! Tracks what the operators so far guarantee about the records of a stream, so that the next one knows what it receives.
 
 use crate::graph::{
-    ALIGNED_KIND, GROUPS_KIND, LATEST_KIND, OLD_ROWS_KIND, PASS_KIND, TOP_KIND, WATERMARKS_KIND,
+    ALIGNED_KIND, FOLLOWER_KIND, LEADER_KIND, PASS_KIND, WATERMARKS_KIND, adds_old_rows,
 };
 use crate::window::Results;
 
@@ -46,9 +46,10 @@ impl Lineage {
 
         match kind {
             PASS_KIND | "inspect" | "sampled" | "map_rows" | "rows_of" | "filter_rows" => self,
+            LEADER_KIND | FOLLOWER_KIND => self,
             SORT_KIND => Lineage { is_sorted: true, ..self },
             WATERMARKS_KIND | ALIGNED_KIND => Lineage { is_sorted: false, ..self },
-            OLD_ROWS_KIND | LATEST_KIND | TOP_KIND | GROUPS_KIND => {
+            _ if adds_old_rows(kind) => {
                 Lineage { old_rows: OldRows::Present, results: Results::Final, ..changed }
             }
             "filter" => Lineage { is_from_windows: false, ..self },

@@ -438,11 +438,21 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
         A: TimestampAssigner<T>,
     {
         let aligned = strategy.is_aligned();
+        let follows_clock = strategy.follows_clock();
         let stream = self.install(WATERMARKS_KIND, AssignWatermarks::new(strategy));
+        let operator = stream.position.operator;
+
+        if follows_clock {
+            let problem = "'follow_clock': after an exchange, nothing tells whether the source has a backlog; put .watermarks(..) right after it";
+            stream.graph.edit(|g| {
+                g.placement_checks.push(Box::new(move |graph| {
+                    (!graph.is_at_source(operator)).then(|| problem.to_owned())
+                }))
+            });
+        }
 
         // Validation finds aligned strategies by their kind.
         if aligned {
-            let operator = stream.position.operator;
             stream.graph.edit(|g| ALIGNED_KIND.clone_into(&mut g.operator_mut(operator).kind));
         }
         stream
@@ -481,7 +491,7 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
     /// # Ok::<(), Error>(())
     /// ```
     pub fn uid(self, uid: &str) -> Self {
-        self.graph.edit(|g| g.operator_mut(self.position.operator).uid = Some(uid.to_owned()));
+        self.graph.edit(|g| g.set_uid(self.position.operator, uid));
         self
     }
 

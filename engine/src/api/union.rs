@@ -7,9 +7,11 @@ use crate::build::{BuildContext, Prototype};
 use crate::channel::{EdgeId, EdgeKind, Record};
 use crate::error::Result;
 use crate::exchange::{EdgeOut, Forward, GateHead, StreamPartitioner};
+use crate::graph::{FOLLOWER_KIND, LEADER_KIND};
 use crate::graph::{OperatorId, TaskId, VertexId};
 use crate::job::GraphRef;
 use crate::observe::VertexMeter;
+use crate::operators::{Follower, Leader, Membership, sequence_problem};
 use crate::stage::{Collector, Head, Stage};
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -43,6 +45,40 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
 
         let up = Merged::new(position, Forward);
         DataStream { graph, up, position }
+    }
+
+    /// Appends the stream of another source, which starts when this one has ended in all subtasks: Flink's `HybridSource`.
+    /// Each needs its own watermarks, and `next` must not have passed an exchange. Its first records may overtake the last ones
+    /// of this stream, so let event time decide which are newer.
+    ///
+    /// ```
+    /// use tidegate::{prelude::*, testing};
+    ///
+    /// let all = testing::run(1, |env| env.source("archive", Values::new([1, 2])).followed_by(env.source("live", Values::new([3]))))?;
+    /// assert_eq!(all.sorted(), [1, 2, 3]);
+    /// # Ok::<(), Error>(())
+    /// ```
+    pub fn followed_by<V: Upstream<Out = T>>(
+        self,
+        next: DataStream<T, V>,
+    ) -> DataStream<T, impl Upstream<Out = T>>
+    where
+        T: Record,
+    {
+        let group = Membership::new(format!(
+            "$after {} before {}",
+            self.position.operator.0, next.position.operator.0
+        ));
+        let first = self.install(LEADER_KIND, Leader(group.clone())).hidden();
+        let next = next.install(FOLLOWER_KIND, Follower::new(group));
+
+        let [leader, follower] = [first.position.operator, next.position.operator];
+        first.graph.edit(|g| {
+            let forgetful = g.forgetful.clone();
+            g.placement_checks
+                .push(Box::new(move |graph| sequence_problem(graph, leader, follower, &forgetful)))
+        });
+        first.union(next)
     }
 
     /// Ends this stream in an edge to the vertex at `to`.

@@ -8,7 +8,9 @@ use super::{Check, Factory, GraphError, Job, Locking, Recovery, RegionBound, Vie
 use crate::channel::{EdgeId, EdgeKind, Record, Wire, wire};
 use crate::copies::Copies;
 use crate::exchange::{Repartition, StreamPartitioner};
-use crate::graph::{Edge, JobSettings, OperatorId, OperatorInfo, TaskId, Vertex, VertexId};
+use crate::graph::{
+    Edge, JobGraph, JobSettings, OperatorId, OperatorInfo, TaskId, Vertex, VertexId,
+};
 use crate::key_check::KeyTypes;
 use crate::source::SourceGate;
 use separation::Separation;
@@ -16,12 +18,18 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::rc::Rc;
 
+/// Returns a problem with the place of an operator in the finished graph.
+type PlacementCheck = Box<dyn Fn(&JobGraph) -> Option<String>>;
+
 /// Returns the problem at one point of the complete graph, if there is one.
 type GraphCheck = Box<dyn Fn() -> Option<String>>;
 
 /// The graph that streams write to while a job is being defined.
 #[derive(Default)]
 pub struct GraphBuilder {
+    /// The further operators with state that one call has added before its last one.
+    pub(crate) parts: HashMap<OperatorId, Vec<OperatorId>>,
+    pub(crate) placement_checks: Vec<PlacementCheck>,
     operators: Vec<OperatorInfo>,
     vertices: Vec<Vertex>,
     edges: Vec<Edge>,
@@ -34,7 +42,7 @@ pub struct GraphBuilder {
     graph_checks: Vec<(OperatorId, GraphCheck)>,
     pub(crate) endless: bool,
     /// Sources that can't be replayed from a checkpointed position.
-    forgetful: Vec<OperatorId>,
+    pub(crate) forgetful: Vec<OperatorId>,
     /// The rule by which restored in-flight records find their subtask, for edges that have one.
     dealings: HashMap<EdgeId, Repartition>,
     /// Encodings of the edges' batches.
@@ -211,6 +219,15 @@ impl GraphBuilder {
         problem: impl Fn() -> Option<String> + 'static,
     ) {
         self.graph_checks.push((operator, Box::new(problem)));
+    }
+
+    /// Sets the uid of an operator, and derives those of its parts.
+    pub(crate) fn set_uid(&mut self, operator: OperatorId, uid: &str) {
+        self.operator_mut(operator).uid = Some(uid.to_owned());
+        for part in self.parts.get(&operator).cloned().unwrap_or_default() {
+            let info = self.operator_mut(part);
+            info.uid = Some(format!("{uid}/{}", info.name));
+        }
     }
 
     /// Returns an operator, to change its name or uid.

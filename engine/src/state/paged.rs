@@ -12,6 +12,7 @@ mod hashed;
 mod list;
 mod map;
 mod page;
+mod queue;
 mod repair;
 #[cfg(test)]
 mod tests;
@@ -24,6 +25,7 @@ pub(crate) use hashed::{HashHead, Hashed, HashedMap, HashedPages};
 pub use list::{ListOrder, MAX_SCANNED_ITEMS, PagedList, Place, TailIndex};
 pub use map::{Edit, PagedMap};
 pub(super) use page::{Page, PageId};
+pub(crate) use queue::{ByArrival, QUEUE_LIMITS, Queue, QueuePages};
 pub use timeline::{ByTime, Timeline, TimelinePages, TimelineTail};
 pub(crate) use tree::{LIMITS, owner_of_tails};
 pub use tree::{Limits, Pages, Tree, owner_of};

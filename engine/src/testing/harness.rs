@@ -161,6 +161,12 @@ impl<T, In, Op: Operator<In>> OperatorHarness<T, In, Op> {
         self.turn()
     }
 
+    /// Says that the input is idle.
+    pub fn idle(&mut self) -> Result {
+        Stage::signal(&mut self.node, Signal::Idle)?;
+        self.turn()
+    }
+
     /// Ends the input, after the last watermark.
     pub fn end(&mut self) -> Result {
         Stage::signal(&mut self.node, Signal::Watermark(Timestamp::MAX))?;

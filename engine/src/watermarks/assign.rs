@@ -1,5 +1,6 @@
 //! The operator that applies a watermark strategy.
 
+use super::by_clock::Emptiness;
 use super::per_split::{Combined, PerSplit};
 use super::quiet::QuietReads;
 use super::{TimestampAssigner, WatermarkGenerator, WatermarkStrategy};
@@ -26,6 +27,7 @@ pub struct AssignWatermarks<T, G, A> {
     clock: Clock,
     active_since: Timestamp,
     quiet: QuietReads,
+    emptiness: Emptiness,
     /// `true` if a record came since the end of the last turn.
     fresh: bool,
     idle: bool,
@@ -78,13 +80,18 @@ impl<T, G: WatermarkGenerator<T>, A: Clone> Clone for AssignWatermarks<T, G, A> 
 
 impl<T, G: WatermarkGenerator<T>, A> AssignWatermarks<T, G, A> {
     /// Creates the operator of a strategy.
-    pub fn new(strategy: WatermarkStrategy<T, G, A>) -> Self {
+    pub fn new(mut strategy: WatermarkStrategy<T, G, A>) -> Self {
+        if strategy.follows_clock() {
+            strategy.idle_after = None;
+        }
+
         AssignWatermarks {
             strategy,
             emitted: Timestamp::MIN,
             clock: Clock::System,
             active_since: Timestamp::MIN,
             quiet: QuietReads::default(),
+            emptiness: Emptiness::default(),
             fresh: false,
             idle: false,
             idle_next: false,
@@ -162,6 +169,19 @@ impl<T, G: WatermarkGenerator<T>, A> AssignWatermarks<T, G, A> {
         }
     }
 
+    /// Moves the event time of inputs that are empty. Returns the watermark of a source without splits.
+    fn follow_clock(&mut self, has_records: bool) -> Option<Signal> {
+        let delay = self.strategy.clock_delay?;
+        let now = self.clock.now();
+        if self.splits.has_reports() {
+            self.splits.follow_clock(now, delay);
+            return None;
+        }
+
+        let watermark = self.emptiness.update(self.splits.take_backlog(now), has_records, delay)?;
+        self.newer(watermark)
+    }
+
     /// Returns the signal at the end of a turn.
     fn generate(&mut self, now: Timestamp) -> Option<Signal> {
         if self.emitted == Timestamp::MAX {
@@ -169,6 +189,10 @@ impl<T, G: WatermarkGenerator<T>, A> AssignWatermarks<T, G, A> {
         }
 
         let fresh = std::mem::take(&mut self.fresh);
+        if let Some(signal) = self.follow_clock(fresh) {
+            self.idle = false;
+            return Some(signal);
+        }
         if self.splits.has_reports() {
             let combined =
                 self.splits.advance(&self.strategy.generator, now, self.strategy.idle_after);
@@ -213,6 +237,9 @@ where
         self.active_since = self.clock.monotonic();
         self.board = context.stats().splits.clone();
         context.split_tracker().watch();
+        if self.strategy.follows_clock() {
+            context.split_tracker().follow_clock();
+        }
         self.splits = PerSplit::new(context.split_tracker()).shown_on(self.board.clone());
 
         if let Some(alignment) = &self.strategy.alignment {

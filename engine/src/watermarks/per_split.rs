@@ -2,9 +2,10 @@
 
 use super::WatermarkGenerator;
 use super::assign::PUBLISH_INTERVAL;
+use super::by_clock::Emptiness;
 use super::quiet::QuietReads;
 use crate::observe::{SplitBoard, SplitSnapshot};
-use crate::splits::{SplitTracker, UNKNOWN_SPLIT};
+use crate::splits::{Backlog, SplitTracker, UNKNOWN_SPLIT};
 use crate::time::Timestamp;
 use std::marker::PhantomData;
 use std::time::Duration;
@@ -49,6 +50,7 @@ struct Split<G> {
     /// `true` if some of its records have yet to arrive from an operator before the strategy.
     is_delayed: bool,
     quiet: QuietReads,
+    emptiness: Emptiness,
 }
 
 impl<G> Split<G> {
@@ -146,11 +148,36 @@ impl<T, G: WatermarkGenerator<T>> PerSplit<T, G> {
                 held: false,
                 is_delayed: false,
                 quiet: QuietReads::default(),
+                emptiness: Emptiness::default(),
             });
         }
         for (split, ended) in self.splits.iter_mut().zip(known.ended) {
             split.ended = ended;
         }
+    }
+
+    /// Raises the watermarks of the splits that have been empty for `delay`. It precedes [`PerSplit::advance`].
+    pub(super) fn follow_clock(&mut self, now: Timestamp, delay: Duration) {
+        self.track.take_backlogs(|activity| {
+            for (number, split) in self.splits.iter_mut().enumerate() {
+                let has_records =
+                    split.fresh || split.held || split.ended || activity.is_delayed(number);
+                let watermark =
+                    split.emptiness.update(activity.backlog(number, now), has_records, delay);
+                split.watermark = split.watermark.max(watermark.unwrap_or(Timestamp::MIN));
+            }
+        });
+    }
+
+    /// Returns the report of a source without splits.
+    pub(super) fn take_backlog(&self, now: Timestamp) -> Option<Backlog> {
+        self.track.take_backlogs(|activity| {
+            if activity.is_any_delayed() {
+                Some(Backlog::Unknown)
+            } else {
+                activity.backlog(0, now)
+            }
+        })
     }
 
     /// Ends a turn, and returns the combined watermark.

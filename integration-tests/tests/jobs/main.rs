@@ -20,6 +20,7 @@ mod placement;
 mod process;
 mod random_jobs;
 mod ready_operators;
+mod sequences;
 mod sessions;
 mod stops;
 mod traces;

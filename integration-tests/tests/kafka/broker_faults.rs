@@ -6,6 +6,7 @@
 use crate::topics::{self, Orders, verify};
 use crate::worker::{Life, Worker};
 use integration_tests::dice::number;
+use integration_tests::kafka::Topic;
 use integration_tests::{PATIENCE, until};
 use std::path::Path;
 use std::sync::Arc;
@@ -13,8 +14,10 @@ use std::time::{Duration, Instant};
 use tidegate::actors::checkpoint_storage::LocalStorage;
 use tidegate::actors::checkpointing::Checkpointing;
 use tidegate::connectors::kafka::{DeliveryGuarantee, KafkaSink, KafkaSource};
-use tidegate::connectors::{BlackHole, Generator};
+use tidegate::connectors::{BlackHole, Collect, Generator};
 use tidegate::engine::checkpoint::{CheckpointSettings, RestartStrategy};
+use tidegate::operator::Clock;
+use tidegate::prelude::WatermarkStrategy;
 use tidegate::{RunningJob, StreamEnv};
 
 const PORT: &str = "19092";
@@ -85,10 +88,46 @@ fn a_broker_that_dies_and_comes_back_or_stays_away() {
     let Some(broker) = Own::start() else { return };
     restarted_while_commits_are_under_way(&broker);
     loads_while_a_job_takes_over(&broker);
+    paused_under_a_quiet_topic(&broker);
     if let Some(kills) = number("TIDEGATE_CHAOS_BROKER_KILLS") {
         killed_at_any_moment_and_paused(&broker, kills);
     }
     gone(&broker);
+}
+
+/// Records from the near future leave a sort when the clock reaches them, but not while the broker is silent.
+fn paused_under_a_quiet_topic(broker: &Own) {
+    let servers = format!("localhost:{PORT}");
+    let topic = Topic::new(&servers, "quiet", 3);
+    let start = Clock::System.now();
+    (0..1000).for_each(|second| topic.append(0, None, Some(b"tick"), start.0 + 1000 * second));
+    topic.flush();
+
+    let env = StreamEnv::with_parallelism(2);
+    let output = Collect::new();
+    let source = KafkaSource::string()
+        .bootstrap_servers(&servers)
+        .topic(&topic.name)
+        .build()
+        .expect("it is sound");
+    let by_clock = WatermarkStrategy::monotonous().follow_clock(Duration::from_millis(100));
+    env.source("ticks", source)
+        .watermarks(by_clock)
+        .key_by(|_| 0)
+        .in_event_time_order()
+        .sink("sorted", output.clone());
+    let job = env.start("quiet").expect("it starts");
+    until("the empty partitions follow the clock", || !output.take().is_empty());
+
+    broker.does("pause");
+    let paused_at = Clock::System.now();
+    until("the outage has lasted", || Clock::System.now() > paused_at + Duration::from_secs(3));
+    let meanwhile = output.take();
+    broker.does("resume");
+
+    assert!(meanwhile.iter().all(|(at, _)| *at < paused_at), "{meanwhile:?}");
+    until("event time continues", || output.take().iter().any(|(at, _)| *at > paused_at));
+    job.cancel();
 }
 
 /// Restarts the broker while a commit is paused before and after the end of its transaction, and once while the request

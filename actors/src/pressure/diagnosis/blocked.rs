@@ -1,12 +1,12 @@
 //! Diagnoses a job whose subtasks wait for room: which operator or task holds them back, and why.
 
-use super::inputs::paused_by_alignment;
+use super::inputs::{awaits_its_turn, paused_by_alignment};
 use super::obstacles::{Actors, Culprit};
 use super::{ASYNC_CALLS, BETTER_KEY, Interval, MIN_BUSY_SHARE, MORE_CORES, ThreadUse, percent};
 use crate::monitoring::figures::SubtaskFigures;
 use crate::pressure::reason::{Bottleneck, Diagnosis};
 use std::collections::HashMap;
-use tidegate_engine::graph::{ALIGNED_KIND, OperatorId, VertexId};
+use tidegate_engine::graph::{ALIGNED_KIND, FOLLOWER_KIND, OperatorId, VertexId};
 
 /// Factor by which a subtask with too many records is busier than its siblings.
 const SKEW_FACTOR: f64 = 1.6;
@@ -34,6 +34,9 @@ pub(super) fn diagnose(actors: &Actors<'_>, interval: &Interval<'_>) -> Option<D
             let info = &actors.job.operators[operator as usize];
             if info.kind == ALIGNED_KIND {
                 return Some(paused_by_alignment(actors, interval, info.vertex.0));
+            }
+            if info.kind == FOLLOWER_KIND {
+                return Some(awaits_its_turn(actors, info.vertex));
             }
             Some(diagnose_external_system(actors, OperatorId(operator), interval))
         }

@@ -53,6 +53,19 @@ pub(super) fn paused_by_alignment(
     }
 }
 
+/// Returns the diagnosis for a source that starts when another stream has ended.
+pub(super) fn awaits_its_turn(actors: &Actors<'_>, vertex: VertexId) -> Diagnosis {
+    Diagnosis {
+        kind: Bottleneck::RateLimit,
+        vertex: Some(vertex.0),
+        text: format!(
+            "'{}' starts when the stream that it follows has ended.",
+            actors.job.vertex_name(vertex)
+        ),
+        ..Diagnosis::default()
+    }
+}
+
 fn bursts(actors: &Actors<'_>, interval: &Interval<'_>) -> Option<Diagnosis> {
     let is_behind = interval.vertices.iter().any(|vertex| vertex.overdue() > Some(0));
     let is_limited =

@@ -12,6 +12,7 @@ use tidegate_engine::time::Timestamp;
 impl WorkerConnection {
     /// Publishes a report as if the worker's subtasks ran in this process.
     pub(super) fn publish(&self, report: WorkerReport, current: &mut Receivers) {
+        let has_had_turn = report.subtasks.iter().any(|subtask| subtask.snapshot.busy_ns > 0);
         for subtask in report.subtasks {
             publish_subtask(subtask, &current.telemetry);
         }
@@ -27,7 +28,9 @@ impl WorkerConnection {
         if let Some(request) = workers.take_flame_graph_request(self.worker) {
             self.send(&ToWorker::TakeFlameGraph(request));
         }
-        if !report.alignment.is_empty() {
+
+        // Before its subtasks have started, a worker may lack members of a group. Afterwards, having none is an answer, too.
+        if has_had_turn {
             current.alignment.insert(self.worker, report.alignment);
             self.align_watermarks(&current.alignment);
         }
@@ -68,6 +71,9 @@ impl WorkerConnection {
             }
         }
 
+        if others.is_empty() {
+            return;
+        }
         let others = others.into_iter().map(|(group, at)| (group.to_owned(), at)).collect();
         self.send(&ToWorker::AlignWatermarks(others));
     }

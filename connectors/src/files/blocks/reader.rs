@@ -14,6 +14,7 @@ use tidegate_engine::error::{Error, Result};
 use tidegate_engine::observe::RecordTap;
 use tidegate_engine::origin::RecordOrigin;
 use tidegate_engine::source::SourceReader;
+use tidegate_engine::splits::Backlog;
 use tidegate_engine::stage::{Collector, Poll};
 use tidegate_engine::time::Timestamp;
 
@@ -161,6 +162,11 @@ impl<F: BlockFormat> SourceReader for BlockReader<F> {
             }
         }
         Ok(Poll::Read(emitted))
+    }
+
+    /// It only waits for bytes that exist.
+    fn known_backlog(&mut self) -> Backlog {
+        Backlog::Unknown
     }
 
     fn position(&self) -> String {

@@ -23,6 +23,7 @@ use tidegate_engine::error::{Error, Result};
 use tidegate_engine::observe::RecordTap;
 use tidegate_engine::origin::RecordOrigin;
 use tidegate_engine::source::SourceReader;
+use tidegate_engine::splits;
 use tidegate_engine::stage::{Collector, Poll};
 use tidegate_engine::time::Timestamp;
 
@@ -46,7 +47,8 @@ pub struct ParquetReader<T> {
     origin: RecordOrigin,
     finished_bytes: u64,
     total_bytes: u64,
-    has_caught_up: bool,
+    /// The result of the latest search that has found nothing new.
+    caught_up: Option<splits::Backlog>,
     record: PhantomData<T>,
 }
 
@@ -71,7 +73,7 @@ impl<T: DeserializeOwned> ParquetReader<T> {
             backlog,
             total_bytes: splits.iter().filter_map(Split::size).sum(),
             finished_bytes: 0,
-            has_caught_up: false,
+            caught_up: None,
             splits: splits.into(),
             names,
             events,
@@ -97,7 +99,7 @@ impl<T: DeserializeOwned> ParquetReader<T> {
                 self.origin.enter(move |row, _| format!("{file}:{row}"));
                 self.current = Some((fetched, 0));
             }
-            Event::CaughtUp => self.has_caught_up = true,
+            Event::CaughtUp(backlog) => self.caught_up = Some(backlog),
             Event::EndOfSplit => {
                 self.bad.leave(&file);
                 if let Some(split) = self.splits.pop_front() {
@@ -212,7 +214,11 @@ impl<T: DeserializeOwned + 'static> SourceReader for ParquetReader<T> {
     }
 
     fn has_caught_up(&self) -> bool {
-        self.has_caught_up
+        self.caught_up.is_some()
+    }
+
+    fn known_backlog(&mut self) -> splits::Backlog {
+        self.caught_up.unwrap_or(splits::Backlog::Unknown)
     }
 
     fn pending(&self) -> Option<u64> {

@@ -11,7 +11,9 @@ use arrow_array::StructArray;
 use parquet::file::reader::Length;
 use std::path::Path;
 use std::sync::Arc;
+use tidegate_engine::clock::Clock;
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::splits::Backlog;
 
 /// Rows of the first unfinished split.
 pub(super) struct Fetched {
@@ -25,8 +27,8 @@ pub(super) enum Event {
     Found(Vec<Split>),
     Rows(Fetched),
     EndOfSplit,
-    /// A listing has found no further file, for the first time.
-    CaughtUp,
+    /// A listing has found no further file.
+    CaughtUp(Backlog),
 }
 
 pub(super) struct Thread {
@@ -36,7 +38,6 @@ pub(super) struct Thread {
 
 impl Thread {
     pub fn run(&self, mut splits: Vec<Split>, mut listing: Option<Listing>) -> Result {
-        let mut is_behind = true;
         loop {
             for split in &splits {
                 with_file(split, |footer, chunks| self.read_row_groups(split, footer, chunks))?;
@@ -46,14 +47,14 @@ impl Thread {
             let Some(listing) = &mut listing else {
                 return Ok(());
             };
+            let began = Clock::System.now();
             splits = listing.find_new(is_finished)?;
             splits.iter_mut().try_for_each(|file| pin_size(file).map(drop))?;
 
             if !splits.is_empty() {
                 self.outlet.send(Event::Found(splits.clone()))?;
-            } else if std::mem::take(&mut is_behind) {
-                self.outlet.send(Event::CaughtUp)?;
             } else {
+                self.outlet.send(Event::CaughtUp(listing.backlog(began)))?;
                 self.outlet.pause(listing.every)?;
             }
         }

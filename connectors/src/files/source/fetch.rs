@@ -16,7 +16,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
+use tidegate_engine::clock::Clock;
 use tidegate_engine::error::Result;
+use tidegate_engine::splits::Backlog;
 use tidegate_engine::waker::Waker;
 
 /// The most events that wait for the subtask.
@@ -107,8 +109,8 @@ pub(crate) enum Event {
     Finished(usize),
     /// The split of this number is read to its end. If its file is found again, it counts as a new one.
     Forgotten(usize),
-    /// All followed files are read to their present ends, for the first time.
-    CaughtUp,
+    /// All followed files are read to their present ends.
+    CaughtUp(Backlog),
 }
 
 /// The progress of a subtask in the bytes of its files. Clones count together.
@@ -230,18 +232,18 @@ impl Thread {
         let options = ReadOptions { is_followed: false, ..work.options };
         let mut splits = work.splits.clone();
         let mut number = 0;
-        let mut is_behind = true;
 
         loop {
             self.read_all(&splits, number, options)?;
             number += splits.len();
+            let began = Clock::System.now();
             splits = listing.find_new(|_| true)?;
 
             for (number, split) in (number..).zip(&splits) {
                 self.outlet.send(Event::Found(number, split.clone()))?;
             }
             if splits.is_empty() {
-                self.pause(listing.every, &mut is_behind)?;
+                self.pause(listing.every, listing.backlog(began))?;
             }
         }
     }
@@ -291,11 +293,9 @@ impl Thread {
         })
     }
 
-    /// Waits for new input, and reports the first time that it does. Fails immediately if the subtask is dropped.
-    pub(crate) fn pause(&self, pause: Duration, is_behind: &mut bool) -> Result {
-        if std::mem::take(is_behind) {
-            self.outlet.send(Event::CaughtUp)?;
-        }
+    /// Reports that all input is read, and waits for more. Fails immediately if the subtask is dropped.
+    pub(crate) fn pause(&self, pause: Duration, backlog: Backlog) -> Result {
+        self.outlet.send(Event::CaughtUp(backlog))?;
 
         // A quiet source needs no spare buffers.
         self.spares.try_iter().for_each(drop);

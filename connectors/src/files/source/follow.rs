@@ -23,7 +23,9 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
+use tidegate_engine::clock::Clock;
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::splits::Backlog;
 
 /// The most open files. Others are opened again when they have grown.
 const MAX_OPEN: usize = 64;
@@ -148,20 +150,20 @@ impl<'a> Follower<'a> {
 
     /// Follows the files until the subtask is dropped or an error occurs.
     pub(super) fn run(mut self) -> Result {
-        let mut is_behind = true;
         loop {
-            self.round(&mut is_behind)?;
+            self.round()?;
         }
     }
 
-    fn round(&mut self, is_behind: &mut bool) -> Result {
+    fn round(&mut self) -> Result {
+        let began = Clock::System.now();
         self.scan()?;
         let unread: u64 = self.known.values_mut().map(Followed::unread_bytes).sum();
         self.thread.arrived.store(self.sent_bytes + unread, Relaxed);
 
         if self.read()? {
             self.thread.arrived.store(self.sent_bytes, Relaxed);
-            self.thread.pause(self.follow.every, is_behind)?;
+            self.thread.pause(self.follow.every, Backlog::NoneAt(began))?;
         }
         Ok(())
     }

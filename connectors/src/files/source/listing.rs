@@ -14,6 +14,8 @@ use std::time::{Duration, Instant};
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::error::{ErrorKind, Result};
 use tidegate_engine::metrics::Gauge;
+use tidegate_engine::splits;
+use tidegate_engine::time::Timestamp;
 
 /// The time for which a source waits for a store that fails.
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(120);
@@ -145,6 +147,15 @@ impl Listing {
             listed => listed?,
         }
         Ok(found)
+    }
+
+    /// Returns what a listing without new files proves, which has begun at a time.
+    pub fn backlog(&self, began: Timestamp) -> splits::Backlog {
+        if self.failing_since.is_some() {
+            splits::Backlog::Unknown
+        } else {
+            splits::Backlog::NoneAt(began)
+        }
     }
 }
 

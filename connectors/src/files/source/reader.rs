@@ -19,6 +19,7 @@ use tidegate_engine::error::{Error, Result};
 use tidegate_engine::observe::RecordTap;
 use tidegate_engine::origin::RecordOrigin;
 use tidegate_engine::source::SourceReader;
+use tidegate_engine::splits;
 use tidegate_engine::stage::{Collector, Poll};
 use tidegate_engine::time::Timestamp;
 use tidegate_engine::waker::Waker;
@@ -54,7 +55,8 @@ pub struct FileReader<F> {
     options: ReadOptions,
     /// Wakes the subtask. The reader of a [`Search`] gets a clone.
     waker: Waker,
-    has_caught_up: bool,
+    /// The result of the latest search that has found nothing new.
+    caught_up: Option<splits::Backlog>,
 }
 
 impl<F: Format> FileReader<F> {
@@ -88,7 +90,7 @@ impl<F: Format> FileReader<F> {
             search: None,
             options,
             waker,
-            has_caught_up: false,
+            caught_up: None,
         }
     }
 
@@ -130,7 +132,7 @@ impl<F: Format> FileReader<F> {
                     self.progress.forget(split);
                 }
             }
-            Received::Item(Event::CaughtUp) => self.has_caught_up = true,
+            Received::Item(Event::CaughtUp(backlog)) => self.caught_up = Some(backlog),
             Received::Item(Event::Oversized(oversized)) => self.refuse(oversized)?,
             Received::Item(Event::Block(block)) => {
                 if self.mark.as_ref().is_none_or(|mark| !Arc::ptr_eq(mark, &block.mark)) {
@@ -425,7 +427,11 @@ impl<F: Format> SourceReader for FileReader<F> {
     }
 
     fn has_caught_up(&self) -> bool {
-        self.has_caught_up
+        self.caught_up.is_some()
+    }
+
+    fn known_backlog(&mut self) -> splits::Backlog {
+        self.caught_up.unwrap_or(splits::Backlog::Unknown)
     }
 
     fn dead_letters(&self) -> u64 {

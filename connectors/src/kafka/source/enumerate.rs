@@ -84,6 +84,8 @@ enum DiscoveryError {
 /// The state of the thread.
 pub(super) struct Enumerator {
     pub(super) consumer: Arc<Consumer>,
+    /// A client for event time that follows the clock.
+    pub(super) uncommitted: Option<Arc<Consumer>>,
     pub(super) contact: ClientErrors,
     pub(super) search: Search,
     pub(super) servers: String,
@@ -227,6 +229,7 @@ impl Enumerator {
             // Before the return: `pause` may always be shorter than the interval of the metrics.
             if Instant::now() >= *next_update {
                 self.lag.update(&self.consumer);
+                self.uncommitted.iter().for_each(|client| self.lag.update_ends(client));
                 if let Some(growth) = self.measure_growth(|| !stopped.is_empty()) {
                     report(DiscoveryEvent::Growth(growth));
                 }

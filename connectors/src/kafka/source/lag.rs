@@ -12,14 +12,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::SeqCst};
 use std::time::Duration;
+use tidegate_engine::clock::Clock;
 use tidegate_engine::metrics::{Gauge, MetricGroup};
+use tidegate_engine::splits;
 use tidegate_engine::sync::Mutex;
+use tidegate_engine::time::Timestamp;
 
 /// Interval at which the lag is updated.
 pub(super) const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Timeout for one request to a broker.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A longer time between two answers counts as an outage.
+const MAX_ANSWER_GAP: Duration = Duration::from_secs(5);
 
 /// Lag metrics of one subtask. Clones share them.
 #[derive(Clone)]
@@ -47,6 +53,10 @@ pub(super) struct Reading {
     first_end: AtomicI64,
     over: AtomicBool,
     lag: Gauge,
+    /// The time of the latest request that was answered, and the end that the partition had after that time.
+    known_end: Mutex<Option<(Timestamp, i64)>>,
+    /// `true` after a request without an answer, until the reader has heard of it.
+    was_unreachable: AtomicBool,
 }
 
 impl Reading {
@@ -75,6 +85,27 @@ impl Reading {
     /// Marks that the partition is no longer read.
     pub(super) fn over(&self) {
         self.over.store(true, SeqCst);
+    }
+
+    /// Returns the backlog of a reader that has passed all offsets before `next`. An empty queue proves nothing, because it also
+    /// stays empty while the partition has no leader.
+    pub(super) fn backlog(&self, next: i64) -> splits::Backlog {
+        let known_end = *self.known_end.lock();
+        let was_unreachable = self.was_unreachable.swap(false, SeqCst);
+        match known_end {
+            Some((asked_at, end)) if next >= end && !was_unreachable => {
+                splits::Backlog::NoneAt(asked_at)
+            }
+            _ => splits::Backlog::Unknown,
+        }
+    }
+
+    fn note_end(&self, asked_at: Timestamp, ends: Option<&Offsets>) {
+        let end = ends.and_then(|ends| ends.get(&(self.topic.to_string(), self.partition)));
+        let mut known = self.known_end.lock();
+        let has_gap = known.is_none_or(|(before, _)| before + MAX_ANSWER_GAP < asked_at);
+        self.was_unreachable.fetch_or(has_gap, SeqCst);
+        *known = end.map(|end| (asked_at, *end));
     }
 
     /// Returns the number of offsets from the read position to `end`.
@@ -139,6 +170,8 @@ impl Lag {
             at_end: AtomicBool::new(false),
             first_end: AtomicI64::new(i64::MAX),
             over: AtomicBool::new(false),
+            known_end: Mutex::default(),
+            was_unreachable: AtomicBool::new(false),
             lag: group.gauge("partition.lag"),
         });
 
@@ -171,6 +204,17 @@ impl Lag {
             // Keep the last values; the outage timer reports silent brokers.
             Err(error) => tracing::debug!(%error, "could not get the ends of partitions"),
         }
+    }
+
+    /// Asks for the ends that prove partitions to be empty. `uncommitted` also sees the records behind an open transaction.
+    pub(super) fn update_ends(&self, uncommitted: &Consumer) {
+        let partitions = self.0.partitions.lock().clone();
+        let asked_at = Clock::System.now();
+        let ends = offsets(uncommitted, &partitions, Offset::End).ok();
+        partitions.iter().for_each(|reading| reading.note_end(asked_at, ends.as_ref()));
+
+        // Its events would pile up. The other clients report the same errors.
+        while uncommitted.poll(Duration::ZERO).is_some() || uncommitted.context().take_handled() {}
     }
 
     /// Returns the backlog of each topic at the latest update.

@@ -124,19 +124,30 @@ impl Clients {
         self.create(config, partitions)
     }
 
+    /// Creates a client that only asks for the true ends of partitions.
+    pub(super) fn uncommitted(&self) -> Result<Arc<Consumer>> {
+        let mut config = self.config.clone();
+        config.set("statistics.interval.ms", "0").set("isolation.level", "read_uncommitted");
+        config
+            .connect(Listener::new(self.listener.outage.clone(), GroupAccess::default()))
+            .map_err(failed)
+    }
+
     fn create(&self, mut config: Config, partitions: usize) -> Result<Arc<Consumer>> {
         self.prefetch.limit(&mut config, partitions);
         TopicIds::enable(&mut config);
         self.listener.contact.watch_login(&config);
 
-        let failed =
-            |error| Error::user(format_args!("could not create a client for Kafka: {error}"));
         let mut consumer: Consumer =
             config.create_with_context(self.listener.clone()).map_err(failed)?;
         // Events of the main queue wake the subtask too.
         consumer.set_nonempty_callback(wake_callback(&self.is_waiting, &self.waker));
         config.log_in(consumer).map_err(failed)
     }
+}
+
+fn failed(error: KafkaError) -> Error {
+    Error::user(format_args!("could not create a client for Kafka: {error}"))
 }
 
 #[cfg(test)]

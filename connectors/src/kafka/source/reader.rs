@@ -370,6 +370,15 @@ impl<D: Deserializer> KafkaReader<D> {
             taken == 0 && self.partitions.iter().all(|partition| partition.reached_end.is_none());
         let is_stalled = self.partitions.iter().any(|partition| partition.is_stalled);
         self.track.set_stalled(is_stalled || self.is_connecting);
+
+        if self.track.follows_clock() {
+            for partition in &self.partitions {
+                self.track.report_backlog(
+                    partition.number,
+                    partition.reading.backlog(partition.group_offset()),
+                );
+            }
+        }
         Ok((taken, emitted))
     }
 
@@ -459,6 +468,10 @@ impl<D: Deserializer> SourceReader for KafkaReader<D> {
 
     fn splits(&mut self) -> Result<Vec<Vec<u8>>> {
         self.decoding.bad.flush()?;
+        // A source that isn't polled yet, as after `followed_by`, must not choose its start again after a crash.
+        if self.start == Start::Unknown {
+            self.handle_discoveries()?;
+        }
         // No checkpoint may cover records that were read at the offsets of an earlier topic.
         self.poll_consumers()?;
         self.start.save(self.checkpoint);

@@ -23,7 +23,9 @@ use tidegate_engine::error::Result;
 use tidegate_engine::hash::random;
 use tidegate_engine::metrics::Gauge;
 use tidegate_engine::source::SourceReader;
+use tidegate_engine::splits::Backlog;
 use tidegate_engine::stage::{Collector, Poll};
+use tidegate_engine::time::Timestamp;
 use tokio::sync::mpsc;
 
 const MAX_QUEUED_EVENTS: usize = 4;
@@ -56,6 +58,9 @@ pub struct PostgresReader<R> {
     checkpoints: VecDeque<Saved>,
     /// The position at which this attempt has begun.
     first_lsn: u64,
+    /// An end of the log that the reader has yet to reach, and the result of reaching the one before.
+    awaited_end: Option<(u64, Timestamp)>,
+    backlog: Backlog,
     /// The rows that the present snapshots will have, and those that earlier ones had.
     estimated_rows: u64,
     earlier_rows: u64,
@@ -120,6 +125,8 @@ impl<R> PostgresReader<R> {
             is_checkpointed: context.checkpointed(),
             checkpoints: VecDeque::new(),
             first_lsn: 0,
+            awaited_end: None,
+            backlog: Backlog::Unknown,
             estimated_rows: 0,
             earlier_rows: 0,
             lag: metrics.gauge("lag.bytes"),
@@ -179,7 +186,8 @@ impl<R> PostgresReader<R> {
     }
 
     fn bytes_behind(&self) -> u64 {
-        self.follower.watch.end.load(Relaxed).saturating_sub(self.follower.position.place.lsn)
+        let end = self.follower.watch.end.lock().map_or(0, |(end, _)| end);
+        end.saturating_sub(self.follower.position.place.lsn)
     }
 
     /// Returns the estimated rows of the tables whose snapshots have not ended.
@@ -275,6 +283,17 @@ impl<R: 'static> SourceReader for PostgresReader<R> {
             self.outlet.confirmed.store(self.follower.position.place.lsn, Relaxed);
         }
         Ok(Poll::Read((self.follower.emitted - before) as usize))
+    }
+
+    fn known_backlog(&mut self) -> Backlog {
+        // On a busy server, the newest end is always ahead.
+        self.awaited_end = self.awaited_end.or(*self.follower.watch.end.lock());
+        let reached = self.follower.position.place.lsn;
+        if let Some((_, asked_at)) = self.awaited_end.take_if(|(end, _)| *end <= reached) {
+            self.backlog = Backlog::NoneAt(asked_at);
+        }
+
+        if self.has_caught_up() { self.backlog } else { Backlog::Unknown }
     }
 
     fn position(&self) -> String {

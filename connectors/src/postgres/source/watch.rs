@@ -12,12 +12,14 @@ use crate::postgres::failure::Failure;
 use postgres::error::SqlState;
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use tidegate_engine::build::OpenContext;
+use tidegate_engine::clock::Clock;
 use tidegate_engine::error::Result;
 use tidegate_engine::metrics::Gauge;
 use tidegate_engine::sync::Mutex;
+use tidegate_engine::time::Timestamp;
 
 const INTERVAL: Duration = Duration::from_secs(3);
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
@@ -37,8 +39,8 @@ struct Sizes {
 
 #[derive(Clone)]
 pub(super) struct Watch {
-    /// The end of the server's log.
-    pub end: Arc<AtomicU64>,
+    /// The end of the server's log, and the time at which it was asked for.
+    pub end: Arc<Mutex<Option<(u64, Timestamp)>>>,
     retained: Gauge,
     /// Looks don't queue behind the log, which may wait for one.
     latest: Arc<Mutex<Option<Look>>>,
@@ -101,11 +103,12 @@ impl Watch {
         let mut next_warning = Instant::now();
 
         loop {
+            let asked_at = Clock::System.now();
             let (look, sizes) = look_when_up(&mut database, &known, outlet, &self.is_asked)?;
             self.hand_over(look, &mut known);
             outlet.waker.wake();
 
-            self.end.store(sizes.end, Relaxed);
+            *self.end.lock() = Some((sizes.end, asked_at));
             self.retained.set(sizes.retained as f64);
 
             if std::mem::replace(&mut was_limited, sizes.is_limited) && !sizes.is_limited {

@@ -95,9 +95,9 @@ where
 /// Two keyed streams whose records are joined if their times are near; made by [`JoinedStreams::between`].
 #[must_use = "a join that nothing is made of does nothing"]
 pub struct IntervalJoined<A, B, S> {
-    streams: S,
-    interval: Interval,
-    late_output: Option<SideOutput<Either<A, B>>>,
+    pub(super) streams: S,
+    pub(super) interval: Interval,
+    pub(super) late_output: Option<SideOutput<Either<A, B>>>,
 }
 
 impl<A, B, S> IntervalJoined<A, B, S> {

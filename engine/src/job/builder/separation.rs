@@ -5,7 +5,8 @@
 
 use crate::channel::{EdgeId, EdgeKind, Wire};
 use crate::graph::{
-    ALIGNED_KIND, Edge, JobGraph, OperatorId, TaskId, Vertex, VertexId, WATERMARKS_KIND,
+    ALIGNED_KIND, Edge, FOLLOWER_KIND, JobGraph, OperatorId, TaskId, Vertex, VertexId,
+    WATERMARKS_KIND,
 };
 use crate::job::Factory;
 use std::collections::{HashMap, HashSet};
@@ -79,12 +80,12 @@ impl Separation {
     /// Moves an operator and those after it into a new vertex, and returns the edge to it.
     fn cut_before(&self, first: OperatorId, graph: &mut JobGraph) -> Option<EdgeId> {
         let info = |id: &OperatorId| &graph.operators[id.0 as usize];
-        // Only in the vertex of its source does a watermark strategy know the partitions.
-        let has_watermarks = (0..graph.operators.len() as u32).map(OperatorId).any(|id| {
-            matches!(info(&id).kind.as_str(), WATERMARKS_KIND | ALIGNED_KIND)
+        // Only in the vertex of its source does a watermark strategy know the partitions, and can an operator pause the source.
+        let needs_source = (0..graph.operators.len() as u32).map(OperatorId).any(|id| {
+            matches!(info(&id).kind.as_str(), WATERMARKS_KIND | ALIGNED_KIND | FOLLOWER_KIND)
                 && self.follows(id, first)
         });
-        if has_watermarks || info(self.parents.get(&first)?).only_receives() {
+        if needs_source || info(self.parents.get(&first)?).only_receives() {
             return None;
         }
 

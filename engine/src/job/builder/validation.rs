@@ -20,6 +20,7 @@ impl GraphBuilder {
         let mut graph = self.graph(name, settings);
         check_uids(&graph, &mut problems);
         problems.extend(graph.alignment_problems());
+        problems.extend(self.placement_checks.iter().filter_map(|check| check(&graph)));
         if !problems.is_empty() {
             return Err(GraphError { job: name.to_owned(), problems });
         }

@@ -85,6 +85,11 @@ where
         !self.may_have_tail() && self.head.len() < self.tail.head_capacity()
     }
 
+    /// Returns the greatest key, or else the least.
+    pub fn end(&self, is_greatest: bool) -> Option<&S> {
+        if is_greatest { self.head.keys().next_back() } else { self.head.keys().next() }
+    }
+
     /// Returns the number of keys.
     pub fn count(&mut self) -> Result<usize> {
         Ok(self.head.len() + self.count_tail()?)

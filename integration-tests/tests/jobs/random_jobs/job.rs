@@ -7,7 +7,7 @@ use tidegate::prelude::*;
 use tidegate::stream::AsyncSettings;
 use tidegate::window::{
     AlignedWindows, ContinuousEventTimeTrigger, ContinuousProcessingTimeTrigger, CountTrigger,
-    DeltaTrigger, Elements, NeverTrigger, ProcessingTimeTrigger, PurgingTrigger, Trigger,
+    DeltaTrigger, Elements, Frame, NeverTrigger, ProcessingTimeTrigger, PurgingTrigger, Trigger,
     WindowContext, WindowOutput, Windowed, max, sum,
 };
 
@@ -37,6 +37,7 @@ pub fn add_step(rows: Rows, step: Step) -> Rows {
         Step::WindowJoin(_)
         | Step::CoGroup(_)
         | Step::IntervalJoin { .. }
+        | Step::OuterIntervalJoin { .. }
         | Step::AsOfJoin { .. } => join(rows, step),
         Step::AsyncMap { is_ordered } => {
             call(rows, is_ordered).map(|row| Row { value: row.value + 1, ..row }).boxed()
@@ -53,7 +54,15 @@ pub fn add_step(rows: Rows, step: Step) -> Rows {
             };
             rows.map(|row| Row { key: (row.value % 5) as u8, ..row }).boxed()
         }
-        Step::Table { is_top } => return table(rows, is_top),
+        Step::Over(span) => {
+            let frame = span.map_or(Frame::unbounded(), |span| Frame::time(ms(span)));
+            rows.key_by(key)
+                .over(frame)
+                .aggregate(sum(value))
+                .map(|(row, value)| Row { value, ..row })
+                .boxed()
+        }
+        Step::Table { is_top, is_joined } => return table(rows, is_top, is_joined),
     };
     results.operate("stamp", Stamp).boxed()
 }
@@ -198,6 +207,12 @@ fn join(rows: Rows, step: Step) -> Rows {
         Step::IntervalJoin { lower, upper } => {
             left.interval_join(right).between(lower, upper).map(pair).boxed()
         }
+        Step::OuterIntervalJoin { lower, upper } => left
+            .interval_join(right)
+            .between(lower, upper)
+            .left_outer()
+            .map(move |a, b| b.map_or(*a, |b| pair(a, b)))
+            .boxed(),
         Step::AsOfJoin { max_age } => left
             .as_of_join(right)
             .max_age(ms(max_age))
@@ -208,8 +223,9 @@ fn join(rows: Rows, step: Step) -> Rows {
     }
 }
 
-fn table(rows: Rows, is_top: bool) -> Rows {
-    let changes = if is_top {
+fn table(rows: Rows, is_top: bool, is_joined: bool) -> Rows {
+    let (rows, others) = rows.fork();
+    let mut changes = if is_top {
         rows.key_by(key).top(2, value).boxed()
     } else {
         // A function that keeps the old rows, though the engine can't know.
@@ -220,6 +236,17 @@ fn table(rows: Rows, is_top: bool) -> Rows {
         };
         rows.map(by_time).key_by(key).latest().map(ranked).boxed()
     };
+
+    if is_joined {
+        let joined = changes
+            .join_table(others.key_by(key).aggregate(sum(value)))
+            .on(|row| (row.value % 5) as u8);
+        changes = joined
+            .left_outer()
+            .map(|row, sum| Row { value: row.value + sum.unwrap_or(&0), ..*row });
+    } else {
+        others.sink("unused", BlackHole);
+    }
 
     changes
         .group_by(|row| (row.value % 3) as u8)

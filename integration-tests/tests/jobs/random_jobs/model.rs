@@ -92,7 +92,9 @@ fn apply(step: Step, rows: &[Row]) -> Vec<Row> {
         Step::NewKeys { .. } => {
             rows.iter().map(|row| Row { key: (row.value % 5) as u8, ..*row }).collect()
         }
-        Step::Table { is_top } => return table(is_top, rows),
+        Step::Over(span) => frames(span, rows),
+        Step::OuterIntervalJoin { lower, upper } => outer_join(lower, upper, rows),
+        Step::Table { is_top, is_joined } => return table(is_top, is_joined, rows),
     };
     results.into_iter().map(|row| Row { value: row.value % 1000, ..row }).collect()
 }
@@ -159,7 +161,29 @@ fn first_within(interval: i64, rows: &[Row]) -> Vec<Row> {
     passed
 }
 
-fn table(is_top: bool, rows: &[Row]) -> Vec<Row> {
+fn frames(span: Option<i64>, rows: &[Row]) -> Vec<Row> {
+    let with_sum = |row: &Row| {
+        let is_inside = |other: &&Row| {
+            other.key == row.key && (0..=span.unwrap_or(i64::MAX)).contains(&(row.at - other.at))
+        };
+        Row { value: rows.iter().filter(is_inside).map(|other| other.value).sum(), ..*row }
+    };
+    rows.iter().map(with_sum).collect()
+}
+
+fn outer_join(lower: i64, upper: i64, rows: &[Row]) -> Vec<Row> {
+    let has_partner = |a: &Row| {
+        rows.iter()
+            .any(|b| b.value % 2 == 1 && b.key == a.key && (lower..=upper).contains(&(b.at - a.at)))
+    };
+    let alone = rows.iter().filter(|a| a.value % 2 == 0 && !has_partner(a));
+    alone
+        .map(|a| Row { at: a.at + upper.max(0), ..*a })
+        .chain(apply(Step::IntervalJoin { lower, upper }, rows))
+        .collect()
+}
+
+fn table(is_top: bool, is_joined: bool, rows: &[Row]) -> Vec<Row> {
     let mut scores: BTreeMap<u8, Vec<i64>> = BTreeMap::new();
     for row in rows {
         scores.entry(row.key).or_default().push(if is_top { row.value } else { row.at });
@@ -169,5 +193,10 @@ fn table(is_top: bool, rows: &[Row]) -> Vec<Row> {
         scores.sort_unstable();
         scores.into_iter().rev().take(if is_top { 2 } else { 1 })
     });
-    best.map(|score| Row { at: 0, key: (score % 3) as u8, value: score }).collect()
+    let sum_of = |key| {
+        rows.iter().filter(|row| is_joined && row.key == key).map(|row| row.value).sum::<i64>()
+    };
+    best.map(|score| score + sum_of((score % 5) as u8))
+        .map(|score| Row { at: 0, key: (score % 3) as u8, value: score })
+        .collect()
 }

@@ -84,6 +84,12 @@ pub enum Step {
         lower: i64,
         upper: i64,
     },
+    OuterIntervalJoin {
+        lower: i64,
+        upper: i64,
+    },
+    /// The sum of each record's frame of this time, or of an unbounded one.
+    Over(Option<i64>),
     AsOfJoin {
         max_age: i64,
     },
@@ -98,6 +104,8 @@ pub enum Step {
     /// The last step only: groups the rows of `latest` or `top`, and emits the difference that each change makes.
     Table {
         is_top: bool,
+        /// Each row also gets the running sum of the key that its value refers to.
+        is_joined: bool,
     },
 }
 
@@ -116,7 +124,7 @@ impl Plan {
             let mut steps: Vec<_> = (0..dice.usize(2..=5)).map(|_| Step::random(dice)).collect();
             if dice.u8(..4) == 0 {
                 steps.pop();
-                steps.push(Step::Table { is_top: dice.bool() });
+                steps.push(Step::Table { is_top: dice.bool(), is_joined: dice.bool() });
             }
 
             let mut partitions: Vec<_> = (0..dice.usize(1..=3)).map(|_| partition(dice)).collect();
@@ -201,7 +209,7 @@ impl Step {
         let form = if dice.u8(..50) == 0 { Never } else { forms[dice.usize(..forms.len())] };
         let time = dice.i64(1..12);
 
-        match dice.u8(..18) {
+        match dice.u8(..21) {
             0..=3 => Step::Windows(Aligned::random(dice), form),
             4 | 5 => Step::Sessions { gap: time, keeps_records: dice.bool() },
             6 => Step::Totals {
@@ -218,6 +226,8 @@ impl Step {
             14 => Step::AsOfJoin { max_age: time },
             15 => Step::AsyncMap { is_ordered: dice.bool() },
             16 => Step::Union(time),
+            17 => Step::OuterIntervalJoin { lower: time - 8, upper: time - dice.i64(0..=8) },
+            18 | 19 => Step::Over(dice.bool().then_some(time)),
             _ => Step::NewKeys { starts_chain: dice.bool() },
         }
     }

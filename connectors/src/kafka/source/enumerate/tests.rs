@@ -16,6 +16,7 @@ fn enumerator(builder: KafkaSourceBuilder<Text>, restored: Option<Restored>) -> 
     let contact = listener.contact();
     let consumer: Consumer = source.config.create_with_context(listener).unwrap();
     Enumerator {
+        uncommitted: None,
         consumer: Arc::new(consumer),
         contact,
         search: source.search,
