@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidegate_engine::checkpoint::CheckpointId;
 use tidegate_engine::error::Error;
-use tidegate_engine::graph::TaskId;
+use tidegate_engine::graph::{FOLLOWER_KIND, TaskId};
 use tidegate_engine::state::StateBackend;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::sync::oneshot;
@@ -60,7 +60,10 @@ impl Attempts<'_> {
         let (sender, outcome) = oneshot::channel();
         let (region_sender, region_events) = unbounded_channel();
         let checkpointing = self.checkpointing();
-        let restarts_regions = checkpointing.is_some_and(|(c, _)| c.restarts_regions);
+        // Only a new attempt makes all processes forget that the first stream of `followed_by` had ended.
+        let has_sequence = job.operators.iter().any(|operator| operator.kind == FOLLOWER_KIND);
+        let restarts_regions =
+            !has_sequence && checkpointing.is_some_and(|(c, _)| c.restarts_regions);
         let name = AttemptNumber { run: self.settings.run, attempt: number };
 
         let supervisor = Supervisor::new(
