@@ -3,6 +3,7 @@
 import os
 import pty
 import select
+import socket
 import subprocess
 import unittest
 
@@ -49,6 +50,14 @@ class Shell(unittest.TestCase):
         self.paste(f"{OUT} BEGIN STATEMENT SET; INSERT INTO o VALUES (5); INSERT INTO o VALUES (5); END;", "+I[5]", "+I[5]", "sql> ")
         self.type("quit\r")
         self.assertEqual(self.shell.wait(TIMEOUT_SECONDS), 0)
+
+    def test_ctrl_c_ends_the_wait_for_a_sample(self) -> None:
+        self.start()
+        with socket.create_server(("127.0.0.1", 0)) as silent:
+            silent.settimeout(TIMEOUT_SECONDS)
+            self.type(f"SELECT * FROM 'kafka://127.0.0.1:{silent.getsockname()[1]}/none';\r")
+            with silent.accept()[0]:
+                self.type("\x03", "interrupted", "sql> ")
 
     def test_an_endless_insert_runs_in_the_background(self) -> None:
         output = folder()

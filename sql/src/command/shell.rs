@@ -42,9 +42,9 @@ pub(super) fn run(arguments: &Arguments) -> Result {
     let failed = |error: &dyn std::fmt::Display| {
         Error::user(format_args!("could not use the terminal: {error}"))
     };
-    // With a handler, the shell outlives the signal that the terminal also sends to the query.
-    signal_hook::flag::register(SIGINT, INTERRUPTED.clone()).map_err(|error| failed(&error))?;
     let mut editor = DefaultEditor::new().map_err(|error| failed(&error))?;
+    // With a handler, the shell outlives the signal that the terminal also sends to the query. The editor would replace an earlier one.
+    signal_hook::flag::register(SIGINT, INTERRUPTED.clone()).map_err(|error| failed(&error))?;
 
     let mut shell = Shell::default();
     if let Some(file) = &arguments.init {
