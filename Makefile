@@ -137,7 +137,7 @@ OUTSIDE = '$(or $($1),$(error name a copy of $2 outside this checkout: $1=path))
 SQL_CORPORA = $(call OUTSIDE,CORPORA,the repositories in integration-tests/sql/corpora.py)
 
 sql-programs: setup
-	cargo build $(ALL) --exclude engine-docs --bins --example long_haul --example own_functions --example nexmark --example bottlenecks --example large_key
+	cargo build $(ALL) --exclude engine-docs --bins --example long_haul --example own_functions --example nexmark --example bottlenecks --example large_key --example recipes
 	cargo test $(SQL_UNITS) --no-run
 
 test-sql: sql-programs ## Test SQL against DuckDB and Flink's recorded results, with kills, edits and real servers, and test the REST API
@@ -251,6 +251,7 @@ bench-flink: setup ## Compare with Apache Flink on this machine, and print the r
 bench-sql: sql-programs ## Compare the CPU time of five queries in NEXMARK=path with Flink's SQL
 	cargo build --release --package tidegate-sql --features tidegate/jemalloc
 	$(SQL_TESTS) python3 integration-tests/sql/nexmark.py $(call OUTSIDE,NEXMARK,nexmark/nexmark) --speed $(CARGO_TARGET_DIR)/release/tidegate-sql
+	TIDEGATE_PROGRAMS=$(CARGO_TARGET_DIR)/release python3 -B integration-tests/sql/growth.py rolling
 
 bench-parquet: setup ## Compare a job that writes Parquet with Arrow's own writer
 	"$$(.ci/example parquet_bench)"
@@ -280,7 +281,7 @@ growth: growth-keys ## Count a job's bytes, requests, threads and memory, and re
 
 growth-keys: setup ## Measure one large key; FIGURES chooses among operators, size, sorting and flink
 	cargo build $(FAST) --exclude engine-docs --bin tidegate-sql --example large_key
-	TIDEGATE_PROGRAMS=$(CARGO_TARGET_DIR)/release python3 -B integration-tests/sql/growth.py $(or $(FIGURES),operators size sorting)
+	TIDEGATE_PROGRAMS=$(CARGO_TARGET_DIR)/release python3 -B integration-tests/sql/growth.py $(or $(FIGURES),operators size sorting frames)
 
 growth-cluster: export TIDEGATE_GROWTH_MEGABYTES = $(MEGABYTES)
 growth-cluster: export TIDEGATE_GROWTH_CHECKPOINTS = $(CHECKPOINTS)

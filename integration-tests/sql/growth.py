@@ -4,6 +4,7 @@ import argparse
 import os
 import re
 import subprocess
+from collections.abc import Callable
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
@@ -23,6 +24,7 @@ QUERIES = {
     "join of counts": f"SELECT q.k, c FROM {COUNTS} JOIN (SELECT z FROM e WHERE v = 0) o ON q.z = o.z",
     "interval join": "SELECT a.k, b.v FROM e a JOIN e b ON a.z = b.z AND b.t BETWEEN a.t AND a.t",
     "temporal join": "SELECT a.k, b.v FROM e a JOIN newest FOR SYSTEM_TIME AS OF a.t b ON a.z = b.z",
+    "OVER": "SELECT k, max(k) OVER (ORDER BY t RANGE INTERVAL '10' MINUTE PRECEDING) FROM e",
     "COUNT(DISTINCT)": "SELECT count(DISTINCT k), 1 FROM e",
     "MIN and MAX of sums": f"SELECT min(s), max(s) FROM {COUNTS}",
     "COUNT(DISTINCT) in CUMULATE": f"SELECT count(DISTINCT k), count(*) FROM CUMULATE({STEPS}) {BOUNDS}",
@@ -30,7 +32,14 @@ QUERIES = {
     "IS NOT DISTINCT FROM": "SELECT a.v, b.k FROM e a JOIN e b ON a.k IS NOT DISTINCT FROM b.v",
     "FROM a, b, c": "SELECT a.k, b.k FROM e a, e b, e c WHERE a.v = c.k AND b.v = c.v",
 }
+ROLLING = {
+    "a frame": "SELECT v, sum(v) OVER (PARTITION BY MOD(k, 1000) ORDER BY t ROWS 9 PRECEDING) FROM e",
+    # 430,000 orders move between 10,000 customers, each of which changes once.
+    "a join of tables": """SELECT k, total FROM (SELECT k, MOD(max(v), 10000) AS c FROM e GROUP BY k) orders
+        JOIN (SELECT MOD(v / 50, 10000) AS id, sum(k) AS total FROM e WHERE MOD(v, 50) = 0 GROUP BY MOD(v / 50, 10000)) ON c = id""",
+}
 KINDS = ["sorted-state", "map-state", "in-order", "first", "interval-join", "as-of-join", "extremes", "distinct", "top", "sessions"]
+KINDS += ["frames", "outer-join", "foreign-key"]
 QUIET = ["--parallelism=1", "--progress=off"]
 
 
@@ -81,18 +90,39 @@ def operators() -> bool:
     return worst <= 15
 
 
+def frames() -> bool:
+    """Compares a frame of 100,000 rows with one of 10, by the best of three runs in turns."""
+    query = "INSERT INTO o SELECT sum(k) OVER w, max(k) OVER w FROM e WINDOW w AS (ORDER BY t ROWS {} PRECEDING)"
+    runs = [[measure(SQL, streaming(1_000_000) + query.format(rows - 1)).seconds for rows in (10, 100_000)] for _ in range(3)]
+    small, large = map(min, zip(*runs, strict=True))
+    print(f"growth: frames of 10 and 100,000 rows: {small:.2f} and {large:.2f} CPU-s, {large / small:.1f} times", flush=True)
+    return large <= 2 * small
+
+
+def streaming(rows: int) -> str:
+    return tables(rows).replace("'1' DAY", "'1' SECOND")
+
+
 def flink() -> bool:
-    """Takes the best of three runs of each engine, in turns. Flink's time to plan and start a job is subtracted."""
+    return against_flink({name: QUERIES[name] for name in ("top 10 of counts", "join of counts")}, tables) >= 3
+
+
+def rolling() -> bool:
+    return against_flink(ROLLING, streaming) >= 2
+
+
+def against_flink(queries: dict[str, str], declare: Callable[[int], str]) -> float:
+    """Returns the lowest ratio, by the best of three runs in turns. Flink's time to plan and start a job is subtracted."""
     # While its heap grows, Flink takes up to half as much time again.
     peer = Flink("-Xms6g", "-XX:+AlwaysPreTouch")
     ratios: list[float] = []
-    for name in ("top 10 of counts", "join of counts"):
-        text = script(name, 1_000_000)
-        runs = [(measure(SQL, text).seconds, peer.run(text), peer.run(script(name, 100))) for _ in range(3)]
+    for name, query in queries.items():
+        text, tiny = (f"{declare(rows)} INSERT INTO o {query}" for rows in (1_000_000, 100))
+        runs = [(measure(SQL, text).seconds, peer.run(text), peer.run(tiny)) for _ in range(3)]
         ours, theirs, start = map(min, zip(*runs, strict=True))
         ratios.append((theirs - start) / ours)
         print(f"growth: {name}: {ours:.2f} CPU-s, Flink {theirs - start:.2f}, {ratios[-1]:.1f} times", flush=True)
-    return min(ratios) >= 3
+    return min(ratios)
 
 
 def sorting() -> bool:
@@ -184,7 +214,7 @@ def size() -> bool:
 
 
 if __name__ == "__main__":
-    figures = {figure.__name__: figure for figure in (operators, size, sorting, flink)}
+    figures = {figure.__name__: figure for figure in (operators, size, sorting, frames, flink, rolling)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("figures", nargs="+", choices=figures)
     if missed := [name for name in parser.parse_args().figures if not figures[name]()]:

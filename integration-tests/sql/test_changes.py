@@ -76,6 +76,32 @@ def postgres(connector: str, table: str) -> str:
 
 
 class Changes(WithTables):
+    def test_changing_rows_leave_their_windows_and_their_pairs(self) -> None:
+        columns = "k BIGINT PRIMARY KEY, v BIGINT, t TIMESTAMP(3), WATERMARK FOR t AS t"
+        tables = "SET 'table.exec.source.idle-timeout' = '1 s';" + self.topic("o", columns, UPSERTS) + self.topic("r", columns, UPSERTS)
+
+        def put(table: str, key: int, value: int, time: str) -> None:
+            self.send(table, (key, {"k": key, "v": value, "t": f"2024-01-01 {time}:00"}))
+
+        put("r", 1, 10, "09:00")
+        put("r", 1, 20, "10:15")
+        put("r", 1, 30, "23:00")
+        for key in (1, 2, 3):
+            put("o", key, key, f"10:{key}0")
+
+        inserts = """CREATE TABLE p (k BIGINT, v BIGINT) WITH ('connector' = 'print');
+            INSERT INTO p SELECT o.k, o.v * r.v FROM o JOIN r FOR SYSTEM_TIME AS OF o.t ON r.k = SIGN(o.k);
+            INSERT INTO p SELECT count(*), sum(v) FROM o GROUP BY TUMBLE(t, INTERVAL '1' HOUR)"""
+        with self.running(tables + inserts, "--parallelism=1") as job:
+            self.wait_for_line(job, "+I[2, 40]")
+            put("o", 1, 5, "10:10")
+            self.send("o", (2, None))
+            for line in ("-U[1, 10]", "+U[1, 50]", "-D[2, 40]"):
+                self.wait_for_line(job, line)
+
+            put("o", 3, 3, "11:30")
+            self.wait_for_line(job, "+I[1, 5]")
+
     def test_a_join_by_the_clock_waits_for_its_table(self) -> None:
         events = self.topic("e", "k BIGINT", PLAIN)
         self.send("e", *((key, {"k": key}) for key in range(1000)))

@@ -28,7 +28,7 @@ MISTAKES = {
     "SELECT k FROM e WHERE count(*) > 1": "HAVING",
     "SELECT k FROM e ORDER BY k": "needs a LIMIT",
     "SELECT (SELECT 1)": "put it into FROM",
-    "SELECT avg(n) OVER (ORDER BY t) FROM e": "OVER is supported only as ROW_NUMBER()",
+    "SELECT avg(n) OVER (ORDER BY t) FROM e": "a column with a WATERMARK",
     "SELECT k FROM e GROUP BY ROLLUP (k)": "UNION ALL",
     "SELECT count(*) FROM e GROUP BY TUMBLE(t, INTERVAL '1' HOUR)": "add WATERMARK FOR t",
     "SELECT count(*) FROM e GROUP BY TUMBLE(t, INTERVAL '0' HOUR)": "size 0",

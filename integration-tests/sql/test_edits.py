@@ -69,6 +69,16 @@ def savepoint(*queries: str) -> str:
 
 
 class Edits(unittest.TestCase):
+    def test_files_keep_their_partitions(self) -> None:
+        text = f"""CREATE TABLE g (a INT, b INT) WITH ('connector' = 'datagen', 'rows-per-second' = '10');
+            CREATE TABLE p (a INT) WITH ('connector' = 'print');
+            CREATE TABLE f (a INT, b INT) PARTITIONED BY (a) {files(folder(), "csv")}
+            INSERT INTO f SELECT * FROM g; INSERT INTO p SELECT a FROM g;"""
+        stopped = run_until(text, ["+I["])
+
+        edited = attempt(text.replace("BY (a)", "BY (b)"), f"--restore={stopped}", f"--checkpoint-dir={folder()}")
+        self.assertIn("'into f in folders by a'", edited.stderr)
+
     def test_edits_that_continue(self) -> None:
         edits = [
             (TOTALS, TOTALS.replace("sum(v)", "max(v)"), ["+I[a, 3, NULL]", "+I[b, 1, 5]"]),

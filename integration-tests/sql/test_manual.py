@@ -10,7 +10,7 @@ from test_functions import ANSWERS
 
 EXAMPLE = re.compile(r"(```sql\n((?:(?!```).)*)```\n\n```text\n).*?(?=```)", re.S)
 # These have no single value to compare, and other tests.
-WITHOUT_CASE = {"CURRENT_WATERMARK", "ROW_NUMBER"}
+WITHOUT_CASE = {"CURRENT_WATERMARK", "ROW_NUMBER", "RANK", "DENSE_RANK", "LAG", "LEAD"}
 
 
 class Manual(unittest.TestCase):

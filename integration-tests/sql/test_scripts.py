@@ -25,6 +25,14 @@ class Refusing(unittest.TestCase):
 
 
 class Settings(Refusing):
+    def test_options_are_reset_and_names_filtered(self) -> None:
+        limited = T + "ALTER TABLE t SET ('number-of-rows' = '1'); ALTER TABLE t RESET ('number-of-rows');"
+        self.assertEqual(answer(limited + "SELECT count(*) FROM t"), counted([[3]]))
+
+        for condition, names in {"LIKE 't%'": ["t"], "LIKE 'T'": [], "ILIKE 'T'": ["t"], "NOT LIKE 't'": ["o"]}.items():
+            self.assertEqual(run(f"{T} {OUT} SHOW TABLES {condition}").splitlines()[2:], names)
+        self.assertIn("generic_in_memory", run("DESCRIBE CATALOG EXTENDED default_catalog"))
+
     def test_they_reach_the_job_under_any_name(self) -> None:
         state = folder()
         script = f"""SET execution.type=batch; SET state.checkpoints.dir = file://{state}; SET pipeline.name=my job;

@@ -121,6 +121,7 @@ impl Functions {
             .map(|name| &name[1..])
             .into_iter()
             .chain(JSON_FORMS)
+            .chain(markers::ONLY_WITH_OVER)
             .chain(["overlay"]);
         self.names()
             .into_iter()
@@ -138,7 +139,6 @@ impl Functions {
         let scalars = self.binders.keys().map(String::as_str);
         scalars
             .chain(aggregates::ALL.map(|(name, _)| name))
-            .chain([markers::ROW_NUMBER])
             .filter(|name| !name.starts_with('$') && !UNLISTED.contains(name))
             .map(str::to_owned)
             .collect()

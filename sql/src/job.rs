@@ -2,11 +2,13 @@
 
 use crate::operators::aggregate::Aggregates;
 use crate::operators::calc::Calc;
+use crate::operators::found_pairs::FoundPairs;
 use crate::operators::held_deletions::HeldDeletions;
 use crate::operators::initial_content::InitialContent;
+use crate::operators::lookup::Lookup;
 use crate::operators::rejects::Rejects;
 use crate::operators::stateful::{Logic, Stateful};
-use crate::operators::windows::{Shape, Window};
+use crate::operators::windows::{IntoWindows, Shape, Window};
 use crate::plan::{Answer, Flow, Node, Plan, Scan, source_uid};
 use crate::row::{RowChange, Value, text, types};
 use crate::script::Script;
@@ -109,8 +111,7 @@ impl<'a> Builder<'a> {
         if let Some(delay) = table.watermark_delay {
             // In batch mode, no row is late.
             let delay = if self.settings.is_batch { i64::MAX } else { delay };
-            rows =
-                watermarks::assign(rows, delay, table.idle_timeout.or(self.settings.idle_timeout));
+            rows = watermarks::assign(rows, delay, &table, self.settings.idle_timeout);
             rows = narrowed(self.named(rows, &format!("watermarks of {}", table.name)));
         }
 
@@ -139,8 +140,11 @@ impl<'a> Builder<'a> {
             on_error: self.settings.on_error(),
         }
         .start()?;
-        // The uid tells saved state with flat files from that with folders.
-        let folders = if has_folders && table.has_partitioned_files() { " in folders" } else { "" };
+        // Files of two layouts can't be read as one table, so saved state fits only its own.
+        let folders = match table.folder_columns() {
+            columns @ [_, ..] if has_folders => format!(" in folders by {}", columns.join(", ")),
+            _ => String::new(),
+        };
         sink.name(&name).uid(&format!("{}{name}{folders}", self.prefix));
         Ok(())
     }
@@ -218,7 +222,8 @@ impl<'a> Builder<'a> {
                 .expect("it has branches"),
             Node::Windows(mut input, window) => {
                 input.calc.keeps_origins = true;
-                self.flow(input).operate("windows", window).boxed()
+                let time = input.calc.time_column().expect("windows have a time");
+                self.flow(input).operate("windows", IntoWindows { window, time }).boxed()
             }
             Node::Unnest(mut input, unnest) => {
                 input.calc.keeps_origins = true;
@@ -232,10 +237,9 @@ impl<'a> Builder<'a> {
             }
             Node::Join(inputs, step) => self.joined(inputs, step),
             Node::AsOf(inputs, step) => self.joined(inputs, step),
-            Node::Lookup(input, mut lookup) => {
-                let letters = self.letters_of(&mut lookup.rejects);
-                let rows = lookup.add_to(self.flow(input));
-                self.write_letters(rows, letters)
+            Node::Lookup(input, lookup, memory) => self.lookup(input, lookup, memory),
+            Node::Over(input, frame, frames) => {
+                self.flow(input).key_by(key_of(frames.keys)).over(frame).apply(frames).boxed()
             }
         };
         let rows = self.step(rows, &uid, &clause, state);
@@ -305,6 +309,20 @@ impl<'a> Builder<'a> {
     fn keyed<L: Logic<Input = RowChange>>(&mut self, input: Flow, step: Stateful<L>) -> Rows {
         let key = key_of(input.calc.keys);
         self.flow(input).key_by(key).operate("sql", step).boxed()
+    }
+
+    fn lookup(
+        &mut self,
+        input: Flow,
+        mut lookup: Lookup,
+        memory: Option<Stateful<FoundPairs>>,
+    ) -> Rows {
+        let letters = self.letters_of(&mut lookup.rejects);
+        let rows = lookup.add_to(self.flow(input));
+        let rows = self.write_letters(rows, letters);
+
+        let Some(step) = memory else { return rows };
+        rows.key_by(key_of(1)).operate("sql", step).boxed()
     }
 
     fn joined<L: Logic<Input = Either<RowChange, RowChange>>>(

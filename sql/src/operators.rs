@@ -6,6 +6,8 @@ mod arrivals;
 pub mod as_of;
 pub mod calc;
 pub mod exact_floats;
+pub mod found_pairs;
+pub mod frames;
 pub mod held;
 pub mod held_deletions;
 pub mod history;

@@ -7,6 +7,7 @@ mod hints;
 pub mod json;
 mod like;
 mod name_filter;
+mod named_windows;
 mod nodes;
 pub mod rewrite;
 mod table;

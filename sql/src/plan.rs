@@ -3,6 +3,8 @@
 use crate::operators::aggregate::{Aggregates, Groups};
 use crate::operators::as_of::AsOf;
 use crate::operators::calc::Calc;
+use crate::operators::found_pairs::FoundPairs;
+use crate::operators::frames::Frames;
 use crate::operators::join::Join;
 use crate::operators::latest::Latest;
 use crate::operators::lookup::Lookup;
@@ -16,6 +18,7 @@ use crate::tables::Table;
 use arrow::datatypes::Fields;
 use std::sync::Arc;
 use tidegate::operator::StateParameters;
+use tidegate::window::Frame;
 
 /// A step, and the filters and expressions after it.
 pub struct Flow {
@@ -43,7 +46,9 @@ pub enum Node {
     Latest(Flow, Stateful<Latest>),
     Join([Flow; 2], Stateful<Join>),
     AsOf([Flow; 2], Stateful<AsOf>),
-    Lookup(Flow, Lookup),
+    /// For rows that change, a second operator remembers the results.
+    Lookup(Flow, Lookup, Option<Stateful<FoundPairs>>),
+    Over(Flow, Frame, Frames),
     Unnest(Flow, Unnest),
 }
 
@@ -58,7 +63,8 @@ impl Node {
             | Node::Groups(input, _)
             | Node::Top(input, _)
             | Node::Latest(input, _)
-            | Node::Lookup(input, _)
+            | Node::Lookup(input, ..)
+            | Node::Over(input, ..)
             | Node::Unnest(input, _) => std::slice::from_ref(input),
         }
     }

@@ -9,11 +9,13 @@ mod columns;
 mod edits;
 mod flow;
 mod forgetting;
+mod frames;
 mod join;
 mod join_keys;
 mod names;
 mod origins;
 mod output;
+mod over;
 mod reader;
 mod rising;
 mod scan;
@@ -51,6 +53,7 @@ enum Step {
     Windows(window::WindowsStep),
     Aggregate(aggregate::AggregateStep),
     Top(top::TopStep),
+    Over(over::OverStep),
     Join(join::JoinStep),
     Unnest(unnest::UnnestStep),
 }
@@ -239,7 +242,7 @@ impl<'a> Planner<'a> {
             LogicalPlan::Union(node) => self.union(node)?,
             LogicalPlan::Aggregate(node) => self.group_by(node)?,
             LogicalPlan::Distinct(Distinct::All(input)) => self.distinct(input)?,
-            LogicalPlan::Window(node) => self.row_number(node, &mut conditions)?,
+            LogicalPlan::Window(node) => self.window_functions(node, &mut conditions)?,
             LogicalPlan::Limit(node) => self.limit(node)?,
             LogicalPlan::Sort(_) => self.first_rows(plan, 0, None)?,
             _ => refuse!(

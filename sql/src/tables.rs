@@ -38,7 +38,7 @@ use crate::row::zones::{self, LocalZone};
 use crate::row::{RowChange, types};
 use arrow::datatypes::{DataType, Fields};
 use connector::{
-    Abilities, CONNECTOR, Declaration, IDLE_TIMEOUT, OfProgram, Reads, TableConnector,
+    Abilities, CONNECTOR, Declaration, FOLLOW_CLOCK, IDLE_TIMEOUT, OfProgram, Reads, TableConnector,
 };
 use metadata::{Metadata, MetadataColumn};
 use std::any::Any;
@@ -76,6 +76,7 @@ pub struct Table {
     pub key: Vec<usize>,
     pub watermark_delay: Option<i64>,
     pub idle_timeout: Option<Duration>,
+    pub clock_delay: Option<Duration>,
     metadata: Vec<MetadataColumn>,
     declared_times: Vec<types::DeclaredTime>,
     connector: Box<dyn TableConnector>,
@@ -107,6 +108,7 @@ impl Table {
             declared_times: Vec::new(),
             watermark_delay: None,
             idle_timeout: None,
+            clock_delay: None,
             metadata: Vec::new(),
             connector: Box::new(connector),
             remote_name: None,
@@ -178,6 +180,8 @@ impl Table {
         self.find_metadata(definition, zone)?;
         self.idle_timeout =
             options.read(IDLE_TIMEOUT, Setting::duration)?.filter(|timeout| !timeout.is_zero());
+        self.clock_delay =
+            options.read(FOLLOW_CLOCK, Setting::duration)?.filter(|delay| !delay.is_zero());
         self.connector = (listed.open)(Declaration {
             listed,
             name: &definition.name,
@@ -236,8 +240,9 @@ impl Table {
         self.connector_as::<print::Printed>().is_some()
     }
 
-    pub fn has_partitioned_files(&self) -> bool {
-        self.connector_as().is_some_and(files::Files::is_partitioned)
+    /// Returns the columns of `PARTITIONED BY`, if this is a table of files.
+    pub fn folder_columns(&self) -> &[String] {
+        self.connector_as().map_or(&[], files::Files::partitions)
     }
 
     pub fn is_of_program(&self) -> bool {

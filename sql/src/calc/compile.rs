@@ -145,7 +145,7 @@ impl<'a> Compiler<'a> {
                 refuse!(near: call.func.name(), "an aggregate belongs into SELECT or HAVING, and not into another one; use a subquery")
             }
             Expr::WindowFunction(_) => {
-                refuse!(near: "OVER", "ROW_NUMBER belongs into SELECT; filter its result in an outer query")
+                refuse!(near: "OVER", "a function with OVER belongs into SELECT; filter its result in an outer query")
             }
             _ => refuse!("this expression is not supported"),
         }

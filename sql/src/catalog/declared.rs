@@ -2,9 +2,10 @@
 
 use crate::calc::compile::position_of;
 use crate::functions::aggregates::Aggregate;
-use crate::functions::markers::ROW_NUMBER;
+use crate::functions::markers::{ONLY_WITH_OVER, ROW_NUMBER};
 use crate::functions::typed::Typed;
 use crate::functions::{Binder, Functions, operators};
+use crate::problem::{PlanResult, refuse};
 use crate::row::{types, zones};
 use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion_common::{Column, DFSchema, Result, ScalarValue, TableReference, not_impl_err};
@@ -34,8 +35,10 @@ pub fn aggregate(name: &str) -> Option<Arc<AggregateUDF>> {
     Some(Arc::new(Aggregate::named(name)?.into()))
 }
 
-pub fn rank(name: &str) -> Option<Arc<WindowUDF>> {
-    (name == ROW_NUMBER).then(|| Arc::new(Rank.into()))
+pub fn with_over(name: &str) -> Option<Arc<WindowUDF>> {
+    // The planner never takes the last two for aggregates here.
+    let mut names = ONLY_WITH_OVER.into_iter().chain(["first_value", "last_value"]);
+    Some(Arc::new(WithOver(names.find(|known| *known == name)?).into()))
 }
 
 pub fn planner() -> Arc<dyn ExprPlanner> {
@@ -123,13 +126,26 @@ impl AggregateUDFImpl for Aggregate {
     }
 }
 
-/// `ROW_NUMBER`.
+/// A function that has an `OVER`.
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Rank;
+struct WithOver(&'static str);
 
-impl WindowUDFImpl for Rank {
+impl WithOver {
+    fn result_type(&self, arguments: &[FieldRef]) -> PlanResult<DataType> {
+        let expected = match (self.0, arguments.len()) {
+            (ROW_NUMBER, _) | ("rank" | "dense_rank", 0) => return Ok(DataType::Int64),
+            ("rank" | "dense_rank", _) => "no argument",
+            ("lag" | "lead", 1..=3) | (_, 1) => return Ok(arguments[0].data_type().clone()),
+            ("lag" | "lead", _) => "a value, and may have a number of rows and a default",
+            _ => "one value",
+        };
+        refuse!(near: self.0, "{} takes {expected}", self.0.to_uppercase())
+    }
+}
+
+impl WindowUDFImpl for WithOver {
     fn name(&self) -> &str {
-        ROW_NUMBER
+        self.0
     }
 
     fn signature(&self) -> &Signature {
@@ -137,7 +153,7 @@ impl WindowUDFImpl for Rank {
     }
 
     fn field(&self, call: WindowUDFFieldArgs<'_>) -> Result<FieldRef> {
-        Ok(types::column(call.name(), DataType::Int64).into())
+        Ok(types::column(call.name(), self.result_type(call.input_fields())?).into())
     }
 
     fn partition_evaluator(

@@ -14,6 +14,8 @@ pub const END_OF_KEYS: &str = "$end_of_keys";
 /// One column of an `UNNEST`. Its arguments are the collection, the index of the column, and whether the join is an outer one.
 pub const UNNEST: &str = "$unnest";
 pub const ROW_NUMBER: &str = "row_number";
+/// The functions that exist only with `OVER`. Those of a program may have their names.
+pub const ONLY_WITH_OVER: [&str; 5] = [ROW_NUMBER, "rank", "dense_rank", "lag", "lead"];
 
 pub fn register(functions: &mut Functions) {
     functions

@@ -146,6 +146,11 @@ impl Calc {
         self.view.skipped = self.keys;
     }
 
+    /// Returns the place of the event time in its rows.
+    pub fn time_column(&self) -> Option<usize> {
+        Some(self.time.as_ref()?.column)
+    }
+
     /// Lets a row that fails wait, because it may be the result of [half an update](super::held).
     pub fn doubt_failures(&mut self) {
         self.doubtful = Some(Held::new(PATIENCE_WITH_FAILURES));
@@ -225,10 +230,11 @@ impl Calc {
     ) -> Result {
         if let (Some(time), Some(row)) = (&self.time, &change.after) {
             if row[time.column].is_missing() {
-                return self.reject(&mut change, format!("the event time {} is NULL", time.name));
+                self.reject(&mut change, format!("the event time {} is NULL", time.name))?;
+            } else {
+                at = Timestamp(row[time.column].int() + time.offset);
+                at = time.zone.map_or(at, |zone| zone.last_instant(at.0));
             }
-            at = Timestamp(row[time.column].int() + time.offset);
-            at = time.zone.map_or(at, |zone| zone.last_instant(at.0));
         }
         if let Some(FineTimes { columns, .. }) = &self.fine_times {
             for row in change.rows_mut() {

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use tidegate::operator::StateVisitor;
 use tidegate::prelude::*;
 use tidegate_engine::state::paged::{
-    ByTime, MAX_SCANNED_ITEMS, PagedMap, Pages, Place, TailIndex, Timeline, TimelinePages,
+    ByTime, Edit, MAX_SCANNED_ITEMS, PagedMap, Pages, Place, TailIndex, Timeline, TimelinePages,
     TimelineTail, Tree,
 };
 
@@ -109,11 +109,6 @@ impl History {
         }
     }
 
-    /// Returns the time at which a row leaves, or the oldest version ends.
-    pub fn due(&self) -> Option<Timestamp> {
-        self.earliest().into_iter().chain(self.end_of_oldest()).min()
-    }
-
     pub fn add_waiting(
         &mut self,
         key: &Value,
@@ -128,6 +123,22 @@ impl History {
                 rows.reserve_exact(1);
             }
             rows.push(row);
+        })
+    }
+
+    /// Removes one waiting row. Returns `false` if none of this time is the wanted one.
+    pub fn remove_waiting(
+        &mut self,
+        key: &Value,
+        tails: &mut Tails,
+        time: Timestamp,
+        is_wanted: impl Fn(&Row) -> bool,
+    ) -> Result<bool> {
+        let mut waiting = PagedMap::new(&mut self.waiting, tails.waiting.tree(key, WAITING));
+        waiting.edit(time, |rows| {
+            let Some(rows) = rows else { return (Edit::Keep, false) };
+            let removed = rows.iter().rposition(is_wanted).map(|index| rows.remove(index));
+            (if rows.is_empty() { Edit::Remove } else { Edit::Keep }, removed.is_some())
         })
     }
 

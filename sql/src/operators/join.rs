@@ -1,7 +1,8 @@
 //! Joins that store both sides: in a window, within an interval, or without an end.
 //!
-//! A pair is emitted when its second row comes. An outer row without a partner is emitted when its time is over. If that never
-//! happens, it is emitted at once, and replaced by its first pair.
+//! The engine finds the results of each change. This step stores the rows, through edits and under a time to live.
+
+pub use tidegate_engine::operators::Interval as Bounds;
 
 use super::join_order::{JoinOrder, Rows, count_while, take};
 use super::lifetimes::{Lifetimes, Rule};
@@ -18,6 +19,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use tidegate::operator::{Either, StateVisitor};
 use tidegate::prelude::*;
+use tidegate_engine::operators::join::{Matching, Pairs};
 
 /// A join that stores the rows of both sides.
 #[derive(Clone)]
@@ -46,28 +48,6 @@ pub enum Expiry {
     /// Besides that, outer rows change, and no pair may stay beside the next version of its row. A row that has expired is kept
     /// until its partners have too, so that they can take their pairs back. Partners that never expire leave those as they are.
     WithPartners,
-}
-
-/// The least and the most milliseconds by which the right row of a pair may be later than the left one.
-#[derive(Clone, Copy, PartialEq)]
-pub struct Bounds {
-    pub lower: i64,
-    pub upper: i64,
-}
-
-impl Bounds {
-    /// Returns for how long after its time a row can get partners.
-    pub fn kept_for(self, side: Side) -> i64 {
-        match side {
-            Side::Left => self.upper,
-            Side::Right => self.lower.saturating_neg(),
-        }
-    }
-
-    /// Returns the time of the latest partner that a row can get.
-    fn last_partner(self, side: Side, time: Timestamp) -> Timestamp {
-        Timestamp(time.0.saturating_add(self.kept_for(side)))
-    }
 }
 
 /// A row of one side, with the number of pairs that it is in. That is only kept up to date on an outer side.
@@ -103,22 +83,11 @@ fn has_rows(entry: &Timed<Sides>, side: Side) -> bool {
     entry.content.as_ref().is_some_and(|sides| !sides[side].is_empty())
 }
 
-/// A change on its way through the rows of the other side. Neither of its versions is stored meanwhile.
-struct Matching {
-    side: Side,
-    old: Option<Stored>,
-    /// The result of the old version without a partner, until it is taken back.
-    old_alone: Option<Row>,
-    new: Option<Stored>,
-    /// The indexes of the partners that are left.
-    partners: Range<usize>,
-}
-
 /// The rows of large keys, and the change that has not met all of them yet.
 #[derive(Default)]
 pub struct Overflow {
     pages: RowPages<Stored>,
-    matching: Option<Matching>,
+    matching: Matching<Stored, Row>,
 }
 
 impl Join {
@@ -220,133 +189,7 @@ impl Join {
         }
 
         let Some(bounds) = self.bounds else { return Ok(0..others.len()) };
-        let start = count_while(others, |time| bounds.last_partner(side.other(), time) < now)?;
-        let end = count_while(others, |time| time <= bounds.last_partner(side, now))?;
-        Ok(start..end)
-    }
-
-    /// Returns the pairs of a row with some others, each with the index of its partner.
-    fn candidates(
-        &self,
-        side: Side,
-        own: &Stored,
-        others: &mut Rows<'_>,
-        range: Range<usize>,
-    ) -> Result<Vec<Numbered>> {
-        let have_met = |other: &Stored| {
-            !self.lifetimes.has_ended(side, own.time, other.time)
-                && !self.lifetimes.has_ended(side.other(), other.time, own.time)
-        };
-        let pair = |other: &Stored| {
-            self.pairing.pair(
-                side,
-                self.slots[side].load(&own.row),
-                self.slots[side.other()].load(&other.row),
-            )
-        };
-
-        let mut pairs = Vec::with_capacity(range.len());
-        others.each(range, |index, other| {
-            if have_met(other) {
-                pairs.push((index, pair(other)));
-            }
-        })?;
-        Ok(pairs)
-    }
-
-    fn alone(&self, side: Side, stored: &Stored) -> Option<Row> {
-        if stored.partners == 0 {
-            self.pairing.alone(side, self.slots[side].load(&stored.row))
-        } else {
-            None
-        }
-    }
-
-    /// Counts a pair more or less for a partner. Returns its result without any, if it has had or now has none.
-    fn count_pair(
-        &self,
-        others: &mut Rows<'_>,
-        side: Side,
-        index: usize,
-        change: i64,
-    ) -> Result<Option<Row>> {
-        // Counting would make all pages of the other side part of the next checkpoint.
-        if !self.pairing.is_outer[side.other()] {
-            return Ok(None);
-        }
-
-        let partner = others.item_mut(index)?;
-        let before = self.alone(side.other(), partner);
-        partner.partners = partner.partners.saturating_add_signed(change);
-        Ok(before.or_else(|| self.alone(side.other(), partner)))
-    }
-
-    /// Takes back the pairs of a change's old version with its next partners, and returns those of the new one.
-    fn meet_next(
-        &self,
-        matching: &mut Matching,
-        others: &mut Rows<'_>,
-        context: &mut Context,
-    ) -> Result<Vec<Numbered>> {
-        let side = matching.side;
-        let Range { start, end } = matching.partners;
-        let range = start..end.min(start + ROWS_AT_ONCE);
-        matching.partners.start = range.end;
-
-        if let Some(old) = &matching.old {
-            // A pair on which the condition fails has been reported when it was new.
-            let mut pairs = self.candidates(side, old, others, range.clone())?;
-            self.pairing.condition.run(&mut pairs);
-            for (index, pair) in pairs {
-                context.emit(RowChange::new(Some(pair), self.count_pair(others, side, index, -1)?));
-            }
-        }
-
-        let Some(new) = &mut matching.new else { return Ok(Vec::new()) };
-        let mut pairs = self.candidates(side, new, others, range)?;
-        self.pairing.check(&mut pairs, &context.rejects)?;
-        new.partners += pairs.len() as u64;
-        Ok(pairs)
-    }
-
-    /// Emits the next results of a change. If it has few, those are all, so that its halves can be combined.
-    fn match_some(
-        &self,
-        matching: &mut Matching,
-        others: &mut Rows<'_>,
-        context: &mut Context,
-    ) -> Result {
-        let mut pairs = Vec::new();
-        if !matching.partners.is_empty() {
-            pairs = self.meet_next(matching, others, context)?;
-        }
-        while !matching.partners.is_empty() && pairs.len().max(context.results.len()) < ROWS_AT_ONCE
-        {
-            pairs.extend(self.meet_next(matching, others, context)?);
-        }
-
-        let side = matching.side;
-        let is_last = matching.partners.is_empty();
-        if let Some(alone) = matching.old_alone.take() {
-            context.emit(RowChange::delete(alone));
-        }
-        let deletions = context.results.len();
-
-        for (index, pair) in pairs {
-            let replaced = self.count_pair(others, side, index, 1)?;
-            context.emit(RowChange::new(replaced.filter(|_| context.emits_at_once()), Some(pair)));
-        }
-        if is_last
-            && context.emits_at_once()
-            && let Some(alone) = matching.new.as_ref().and_then(|new| self.alone(side, new))
-        {
-            context.emit(RowChange::insert(alone));
-        }
-
-        if deletions > 0 {
-            combine_halves(&mut context.results, deletions);
-        }
-        Ok(())
+        bounds.partners(side, now, |end| count_while(others, |time| time <= end))
     }
 
     fn schedule(&self, entry: &mut Timed<Sides>, context: &Context) {
@@ -357,20 +200,50 @@ impl Join {
     }
 }
 
-/// Turns the deletions and insertions of an updated row into updates, so that a reader never sees its results missing.
-fn combine_halves(results: &mut VecDeque<(Timestamp, RowChange)>, middle: usize) {
-    let (deletions, insertions) = results.make_contiguous().split_at_mut(middle);
-    let do_continue = deletions
-        .iter()
-        .zip(&*insertions)
-        .all(|((_, first), (_, second))| first.after == second.before);
+/// Builds the results of a join in one subtask.
+struct Results<'a> {
+    join: &'a Join,
+    context: &'a Context,
+}
 
-    if deletions.len() == insertions.len() && do_continue {
-        deletions
-            .iter_mut()
-            .zip(insertions)
-            .for_each(|((_, first), (_, second))| first.after = second.after.take());
-        results.truncate(middle);
+impl Pairs for Results<'_> {
+    type Stored = Stored;
+    type Joined = Row;
+
+    const PARTNERS_AT_ONCE: usize = ROWS_AT_ONCE;
+
+    fn partners(stored: &mut Stored) -> &mut u64 {
+        &mut stored.partners
+    }
+
+    fn is_outer(&self, side: Side) -> bool {
+        self.join.pairing.is_outer[side]
+    }
+
+    fn emits_at_once(&self) -> bool {
+        self.context.emits_at_once()
+    }
+
+    fn pair(&self, side: Side, own: &Stored, other: &Stored) -> Option<Row> {
+        let Join { lifetimes, pairing, slots, .. } = self.join;
+        let have_met = !lifetimes.has_ended(side, own.time, other.time)
+            && !lifetimes.has_ended(side.other(), other.time, own.time);
+        have_met.then(|| {
+            pairing.pair(side, slots[side].load(&own.row), slots[side.other()].load(&other.row))
+        })
+    }
+
+    fn alone(&self, side: Side, stored: &Stored) -> Option<Row> {
+        self.join.pairing.alone(side, self.join.slots[side].load(&stored.row))
+    }
+
+    fn keep_matches(&self, pairs: &mut Vec<Numbered>, are_new: bool) -> Result {
+        // A pair on which the condition fails has been reported when it was new.
+        self.join.pairing.check(pairs, are_new.then_some(&self.context.rejects))
+    }
+
+    fn is_same(one: &Row, other: &Row) -> bool {
+        one == other
     }
 }
 
@@ -428,8 +301,7 @@ impl Logic for Join {
             row: self.slots[side].store(self.pairing.values(side, &row)),
         });
 
-        let old_alone = old.as_ref().and_then(|old| self.alone(side, old));
-        overflow.matching = Some(Matching { side, old, old_alone, new, partners });
+        overflow.matching.begin(&Results { join: self, context }, side, (old, new), partners);
         self.proceed(key, entry, overflow, context)
     }
 
@@ -440,16 +312,15 @@ impl Logic for Join {
         overflow: &mut Overflow,
         context: &mut Context,
     ) -> Result {
-        let Overflow { pages, matching: Some(matching) } = overflow else { return Ok(()) };
+        let Overflow { pages, matching } = overflow;
         let side = matching.side;
-        self.match_some(
-            matching,
-            &mut self.rows(side.other(), key, entry, pages, context.timing)?,
-            context,
-        )?;
+        let mut others = self.rows(side.other(), key, entry, pages, context.timing)?;
+        for (before, after) in matching.advance(&Results { join: self, context }, &mut others)? {
+            context.emit(RowChange::new(before, after));
+        }
 
-        context.is_unfinished = !matching.partners.is_empty();
-        if let Some(new) = matching.new.take_if(|_| !context.is_unfinished) {
+        context.is_unfinished = !matching.is_finished();
+        if let Some(new) = matching.take_new() {
             self.rows(side, key, entry, pages, context.timing)?.insert(new, Ordering::Greater)?;
         }
         self.schedule(entry, context);
@@ -474,10 +345,9 @@ impl Logic for Join {
                     self.due(side, row.time, context).is_some_and(|due| due <= context.reached)
                 };
                 let Some(over) = rows.pop_front_if(is_over)? else { break };
-                if !context.emits_at_once()
-                    && let Some(alone) = self.alone(side, &over)
-                {
-                    context.emit(RowChange::insert(alone));
+                if !context.emits_at_once() && over.partners == 0 {
+                    let alone = Results { join: self, context }.alone(side, &over);
+                    context.emit(RowChange::new(None, alone));
                 }
             }
         }

@@ -5,6 +5,7 @@ use super::rejects::Rejects;
 use crate::row::{Row, RowChange, Value};
 use crate::tables::Rows;
 use crate::tables::lookup::RowFinder;
+use std::ops::Range;
 use tidegate::prelude::*;
 use tidegate_connectors::kit::lookup::{Join, add_lookup};
 
@@ -14,11 +15,19 @@ pub struct Lookup {
     finder: RowFinder,
     pairing: Pairing,
     pub rejects: Rejects,
+    /// The columns that identify a left row, if those change. Its results then go to [`super::found_pairs`].
+    identity: Option<Range<usize>>,
 }
 
 impl Lookup {
-    pub fn new(finder: RowFinder, pairing: Pairing) -> Self {
-        Lookup { finder, pairing, rejects: Rejects::default() }
+    pub fn new(finder: RowFinder, pairing: Pairing, identity: Option<Range<usize>>) -> Self {
+        Lookup { finder, pairing, rejects: Rejects::default(), identity }
+    }
+
+    fn results(&self, left: &[Value], rows: &[Row]) -> Result<Vec<Row>> {
+        let partners =
+            rows.iter().map(|right| self.pairing.values(Side::Right, right).iter().cloned());
+        self.pairing.complete(self.pairing.values(Side::Left, left), partners, Some(&self.rejects))
     }
 
     pub fn add_to(self, rows: Rows) -> Rows {
@@ -44,13 +53,21 @@ impl Join<RowChange, Value, Row> for Lookup {
         rows: &[Row],
         out: &mut impl Collector<RowChange>,
     ) -> Result {
-        let left = self.pairing.values(Side::Left, left.row());
-        let partners =
-            rows.iter().map(|right| self.pairing.values(Side::Right, right).iter().cloned());
+        let results = left.after.as_ref().map_or(Ok(Vec::new()), |new| self.results(new, rows))?;
+        let Some(columns) = &self.identity else {
+            return results.into_iter().try_for_each(|row| out.collect(at, RowChange::insert(row)));
+        };
 
-        for row in self.pairing.complete(left, partners, &self.rejects)? {
-            out.collect(at, RowChange::insert(row))?;
+        let [mut old, new] =
+            [left.before, left.after].map(|row| Some(Value::key(&row?[columns.clone()])));
+        if let Some(other) = old.take_if(|old| new.as_ref().is_some_and(|new| new != old)) {
+            out.collect(at, RowChange::delete([other].into()))?;
         }
-        Ok(())
+
+        let results = Value::list(results.into_iter().map(Value::list));
+        out.collect(
+            at,
+            RowChange::new(old.map(|old| [old].into()), new.map(|new| [new, results].into())),
+        )
     }
 }

@@ -1,51 +1,12 @@
 //! Builds the results of all kinds of join: the columns of the left row, and then those of the right one.
 
+pub use tidegate_engine::operators::join::Side;
+
 use super::rejects::Rejects;
 use crate::calc::{Numbered, Program};
 use crate::row::{Row, Value};
-use std::ops::{Index, IndexMut};
 use std::sync::Arc;
 use tidegate::Result;
-
-/// One of the two inputs of a join.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Side {
-    Left,
-    Right,
-}
-
-impl Side {
-    pub const BOTH: [Side; 2] = [Side::Left, Side::Right];
-
-    pub fn other(self) -> Side {
-        match self {
-            Side::Left => Side::Right,
-            Side::Right => Side::Left,
-        }
-    }
-
-    /// Returns the word that checkpoints contain, in the names of columns and parameters.
-    pub fn name(self) -> &'static str {
-        match self {
-            Side::Left => "left",
-            Side::Right => "right",
-        }
-    }
-}
-
-impl<T> Index<Side> for [T; 2] {
-    type Output = T;
-
-    fn index(&self, side: Side) -> &T {
-        &self[side as usize]
-    }
-}
-
-impl<T> IndexMut<Side> for [T; 2] {
-    fn index_mut(&mut self, side: Side) -> &mut T {
-        &mut self[side as usize]
-    }
-}
 
 /// The shape of a join's rows. Those of both inputs start with the key.
 #[derive(Clone)]
@@ -86,12 +47,15 @@ impl Pairing {
         })
     }
 
-    /// Keeps the pairs that meet the condition.
-    pub fn check(&self, pairs: &mut Vec<Numbered>, rejects: &Rejects) -> Result {
+    /// Keeps the pairs that meet the condition. Those on which it fails go to `rejects`.
+    pub fn check(&self, pairs: &mut Vec<Numbered>, rejects: Option<&Rejects>) -> Result {
         if self.condition.filters.is_empty() {
             return Ok(());
         }
-        self.condition.run(pairs).into_iter().try_for_each(|failure| rejects.add(failure, None))
+        let failures = self.condition.run(pairs);
+        rejects.map_or(Ok(()), |rejects| {
+            failures.into_iter().try_for_each(|failure| rejects.add(failure, None))
+        })
     }
 
     /// Returns the results of a left row for which no more partners will come.
@@ -99,7 +63,7 @@ impl Pairing {
         &self,
         left: &[Value],
         partners: impl Iterator<Item = impl Iterator<Item = Value>>,
-        rejects: &Rejects,
+        rejects: Option<&Rejects>,
     ) -> Result<Vec<Row>> {
         let mut pairs: Vec<_> = partners
             .map(|right| self.pair(Side::Left, left.iter().cloned(), right))

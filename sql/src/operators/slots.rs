@@ -76,9 +76,16 @@ impl Slots {
     }
 
     pub fn store(&self, values: &[Value]) -> Row {
-        let mut stored: Row = self.saved.iter().map(|_| Value::Null).collect();
+        self.store_after(&[], values)
+    }
+
+    /// Returns a stored row that begins with other values.
+    #[inline]
+    pub fn store_after(&self, start: &[Value], values: &[Value]) -> Row {
+        let mut stored: Row =
+            start.iter().cloned().chain(self.saved.iter().map(|_| Value::Null)).collect();
         for (slot, value) in self.of_column.iter().zip(values) {
-            stored[*slot] = value.clone();
+            stored[start.len() + slot] = value.clone();
         }
         stored
     }

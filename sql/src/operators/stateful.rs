@@ -79,6 +79,11 @@ pub trait Logic: Clone + Send + 'static {
         context: &mut Context,
     ) -> Result;
 
+    /// Returns `true` if rows behind the watermark are usual, and don't count as late.
+    fn expects_old_rows(&self) -> bool {
+        false
+    }
+
     /// Asks the processor to load what [`Logic::add`] would read outside of the entry.
     fn prefetch(_content: &Self::Content) {}
 

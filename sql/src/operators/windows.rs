@@ -2,7 +2,7 @@
 
 use crate::row::time::floor;
 use crate::row::zones::{self, LocalZone};
-use crate::row::{RowChange, Value};
+use crate::row::{Row, RowChange, Value};
 use std::fmt;
 use tidegate::operator::{Operator, StateVisitor};
 use tidegate::prelude::*;
@@ -54,23 +54,9 @@ impl fmt::Display for Window {
     }
 }
 
-/// Emits a row once for each of its windows, after the bounds of that.
-impl Operator<RowChange> for Window {
-    type Out = RowChange;
-
-    fn process<C: Collector<RowChange>>(
-        &mut self,
-        at: Timestamp,
-        change: RowChange,
-        out: &mut C,
-    ) -> Result {
-        let mut emit = |start: i64, end: i64| {
-            let bounds = self.bounds(start, end);
-            let last = Timestamp(bounds[2].int());
-            let row = bounds.into_iter().chain(change.row().iter().cloned()).collect();
-            out.collect(last, RowChange { origin: change.origin.clone(), ..RowChange::insert(row) })
-        };
-
+impl Window {
+    /// Calls `emit` with the start and the end of each window that has a time.
+    fn each(self, at: Timestamp, mut emit: impl FnMut(i64, i64) -> Result) -> Result {
         let local = self.zone.map_or(at.0, |zone| zone.local_time(at));
         match self.shape {
             Shape::Hop { step, size, offset } => {
@@ -88,6 +74,39 @@ impl Operator<RowChange> for Window {
             }
             Shape::Session { .. } => Err(Error::internal("a row alone doesn't tell its session")),
         }
+    }
+}
+
+/// Emits a row once for each of its windows, after the bounds of that.
+#[derive(Clone)]
+pub struct IntoWindows {
+    pub window: Window,
+    /// The place of the time in a row. An old version leaves the windows of its own time.
+    pub time: usize,
+}
+
+impl Operator<RowChange> for IntoWindows {
+    type Out = RowChange;
+
+    fn process<C: Collector<RowChange>>(
+        &mut self,
+        at: Timestamp,
+        change: RowChange,
+        out: &mut C,
+    ) -> Result {
+        let mut emit = |at, row: &Row, as_change: fn(Row) -> RowChange| {
+            self.window.each(at, |start, end| {
+                let bounds = self.window.bounds(start, end);
+                let last = Timestamp(bounds[2].int());
+                let row = bounds.into_iter().chain(row.iter().cloned()).collect();
+                out.collect(last, RowChange { origin: change.origin.clone(), ..as_change(row) })
+            })
+        };
+
+        if let Some(old) = change.before.as_ref().filter(|old| !old[self.time].is_missing()) {
+            emit(Timestamp(old[self.time].int()), old, RowChange::delete)?;
+        }
+        change.after.as_ref().map_or(Ok(()), |new| emit(at, new, RowChange::insert))
     }
 
     fn state(&mut self, _: &mut StateVisitor<'_>) -> Result {

@@ -6,13 +6,13 @@ use super::nodes::{
 use super::{MAX_DEPTH, MAX_PARTS, position, too_deep, type_named, windows};
 use crate::functions::aggregates::Aggregate;
 use crate::functions::ambient;
-use crate::functions::markers::ROW_NUMBER;
+use crate::functions::markers::ONLY_WITH_OVER;
 use crate::problem::{PlanResult, Problem, refuse};
 use crate::row::types;
 use datafusion_sql::sqlparser::ast::{
     AccessExpr, BinaryOperator, CeilFloorKind, DateTimeField, Expr, Function, FunctionArg,
     FunctionArgExpr, FunctionArgumentClause, FunctionArguments, Ident, NullTreatment, Spanned,
-    Subscript, TrimWhereField, UnaryOperator, Value,
+    Subscript, TrimWhereField, UnaryOperator, Value, WindowSpec, WindowType,
 };
 
 /// Rewrites a node whose parts have been rewritten. `functions` has the names that a user may call, and `draws` counts the
@@ -292,17 +292,31 @@ fn filter_ignored_nulls(function: &mut Function) {
 
 fn check_call(name: &str, function: &Function, known: &[String]) -> PlanResult {
     let shown = name.to_uppercase();
-    if function.over.is_some() != (name == ROW_NUMBER) {
-        refuse!(
-            "OVER is supported only as ROW_NUMBER() OVER (..), for a top N; for other totals, use GROUP BY or a window such as HOP"
-        );
+    let is_known = known.iter().any(|known| known == name);
+    let needs_over = !is_known && ONLY_WITH_OVER.contains(&name);
+    match &function.over {
+        Some(
+            WindowType::NamedWindow(window)
+            | WindowType::WindowSpec(WindowSpec { window_name: Some(window), .. }),
+        ) => {
+            refuse!(
+                "{shown} can't use the window '{window}' here; write its whole definition after OVER"
+            )
+        }
+        None if needs_over => refuse!("{shown} needs an OVER (ORDER BY ..) after it"),
+        Some(_) if !needs_over && Aggregate::named(name).is_none() => {
+            refuse!(
+                "{shown} with OVER is not supported; use an aggregate, LAG, LEAD, ROW_NUMBER, RANK or DENSE_RANK"
+            )
+        }
+        _ => {}
     }
     if windows::KINDS.contains(&name) {
         refuse!(
             "{shown} belongs into FROM or GROUP BY; select window_start or {shown}_START(..) instead"
         );
     }
-    if !known.iter().any(|known| known == name) {
+    if !is_known && !needs_over {
         return Err(Problem::unknown(
             "function",
             &function.name.to_string(),

@@ -235,6 +235,7 @@ fn rewrite_select(select: &mut Select) -> PlanResult {
     }
 
     name_columns(select);
+    super::named_windows::expand(select);
     for from in &mut select.from {
         let mut only_left = name_of_relation(&from.relation);
         from.joins.iter_mut().for_each(|join| mark_version(join, only_left.take()));

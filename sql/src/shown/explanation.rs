@@ -7,6 +7,7 @@ use crate::plan::{Flow, Node, Plan, source_uid};
 use crate::row::text::printable;
 use crate::steps::{interval, with_plain_windows};
 use arrow::datatypes::FieldRef;
+use tidegate_engine::operators::over::FrameClock;
 
 /// Describes the steps of a plan, whose uids start with `prefix`.
 pub fn explain(plan: &Plan, prefix: &str) -> String {
@@ -77,6 +78,17 @@ fn state_of(node: &Node) -> Vec<Fact> {
         Node::Groups(_, step) => {
             (stored_in(&step.logic.aggregates.slots), lifetime(step.context.timing))
         }
+        Node::Over(_, frame, frames) => {
+            let timing = match frame.lifetime {
+                _ if frame.clock == FrameClock::End => Timing::AtEnd,
+                Some(0) => Timing::InEventTime { time_to_live: None },
+                time_to_live => Timing::AtOnce { time_to_live },
+            };
+            ([&frames.names[..], frames.passed.names()].concat().join(", "), lifetime(timing))
+        }
+        Node::Lookup(_, _, Some(step)) => {
+            ("the results of each left row".to_owned(), lifetime(step.context.timing))
+        }
         Node::Top(_, step) => (stored_in(&step.logic.slots), lifetime(step.context.timing)),
         Node::Latest(_, step) if step.logic.duty == Duty::Forwarding => return Vec::new(),
         Node::Latest(_, step) => (stored_in(&step.logic.slots), lifetime(step.context.timing)),
@@ -91,11 +103,15 @@ fn state_of(node: &Node) -> Vec<Fact> {
             (of_sides(step.logic.slots.each_ref().map(stored_in)), kept)
         }
         Node::AsOf(_, step) => {
-            let kept = ["until their version is known", "until a newer version replaces them"];
-            (
-                of_sides(step.logic.slots.each_ref().map(stored_in)),
-                of_sides(kept.map(str::to_owned)),
-            )
+            let kept = [
+                "until their version is known".to_owned(),
+                step.logic
+                    .left_changes
+                    .map_or("until a newer version replaces them".to_owned(), |changes| {
+                        lifetime(Timing::AtOnce { time_to_live: changes.time_to_live })
+                    }),
+            ];
+            (of_sides(step.logic.slots.each_ref().map(stored_in)), of_sides(kept))
         }
         _ => return Vec::new(),
     };

@@ -2,6 +2,7 @@
 
 use crate::operators::accumulator::{Accumulator, Call};
 use crate::operators::aggregate::{Aggregates, Group};
+use crate::operators::frames::{Totals, result_of};
 use crate::operators::history::History;
 use crate::operators::join::Sides;
 use crate::operators::slots::Slots;
@@ -16,6 +17,7 @@ use std::collections::VecDeque;
 use tidegate::{Error, Result};
 use tidegate_engine::checkpoint::codec::decode_from;
 use tidegate_engine::job::StateView;
+use tidegate_engine::operators::over;
 use tidegate_engine::time::Timestamp;
 
 /// The start and the end of a session in the engine's state, its timer, whether it has fired, and its content.
@@ -34,6 +36,7 @@ enum Content {
     Group(Vec<Call>),
     Slice(Vec<Call>),
     Sessions(Vec<Call>),
+    Frame(Vec<Call>),
     Top,
     Latest,
     Join,
@@ -57,6 +60,16 @@ impl StateTable {
                     _ => (&["rows since"][..], Content::Slice(calls)),
                 };
                 (input, result_columns(times, aggregates), content)
+            }
+            Node::Over(input, _, frames) => {
+                let results = frames
+                    .names
+                    .iter()
+                    .zip(&frames.calls)
+                    .map(|(name, call)| types::column(name, call.result_type.clone()));
+                let columns =
+                    [types::column("waiting rows", DataType::Int64)].into_iter().chain(results);
+                (input, columns.map(FieldRef::new).collect(), Content::Frame(frames.calls.clone()))
             }
             Node::Top(input, step) => {
                 (input, stored_columns(input, &step.logic.slots), Content::Top)
@@ -105,6 +118,14 @@ impl StateTable {
                     .map(|(start, end, .., stored)| results(&[start, end], calls, &stored))
                     .collect()
             }
+            Content::Frame(calls) => {
+                let ((waiting, totals), _) =
+                    decode_from::<(Vec<(Timestamp, Row)>, Option<Totals>)>(bytes)?;
+                let accumulators = totals.iter().flat_map(|totals| &totals.accumulators);
+                let results =
+                    calls.iter().zip(accumulators).map(|(call, stored)| result_of(call, stored));
+                vec![[Value::Int(waiting.len() as i64)].into_iter().chain(results).collect()]
+            }
             Content::Top => content::<VecDeque<Row>>(bytes)?
                 .iter()
                 .flatten()
@@ -141,6 +162,7 @@ impl StateView for StateTable {
         match self.content {
             Content::Slice(_) => "slices",
             Content::Sessions(_) => "sessions",
+            Content::Frame(_) => over::STATE,
             _ => "entries",
         }
     }

@@ -62,11 +62,11 @@ enum Grouping {
 }
 
 /// An aggregate over the columns of its input.
-struct BoundCall {
-    result: Id,
+pub(super) struct BoundCall {
+    pub result: Id,
     /// It is `NULL` for the rows that a `FILTER` leaves out.
-    argument: Expr,
-    call: Call,
+    pub argument: Expr,
+    pub call: Call,
 }
 
 impl Planner<'_> {
@@ -127,7 +127,11 @@ impl Planner<'_> {
         Ok(relation)
     }
 
-    fn call(&mut self, call: &AggregateFunction, input: &Traits) -> PlanResult<BoundCall> {
+    pub(super) fn call(
+        &mut self,
+        call: &AggregateFunction,
+        input: &Traits,
+    ) -> PlanResult<BoundCall> {
         let retracts = input.changes;
         let name = call.func.name();
         let function = Aggregate::named(name).expect("only these are declared");
@@ -182,7 +186,7 @@ impl Planner<'_> {
         mut calls: Vec<BoundCall>,
         kind: &str,
     ) -> PlanResult<Relation> {
-        let (window, end) = self.window_in(&input, &keys).unzip();
+        let (window, end) = self.window_among(&keys).unzip();
         let mut time = end.map(Time::before);
         let mut grouping = Grouping::Keys(if window.is_some() {
             Timing::PerWindow
@@ -191,7 +195,7 @@ impl Planner<'_> {
         });
         let mut bounds = Vec::new();
 
-        if self.can_replace_windows(&input, &keys, &calls)? {
+        if !input.traits.changes && self.can_replace_windows(&input, &keys, &calls)? {
             let Step::Windows(step) = *input.step else { unreachable!("it has just been checked") };
             keys = self.below_step(&keys)?;
             for call in &mut calls {

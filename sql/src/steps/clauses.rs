@@ -21,6 +21,7 @@ impl Planner<'_> {
             Step::Unnest(step) => format!("UNNEST({})", self.name_of(&step.collection)),
             Step::Aggregate(step) => self.aggregate_clause(step),
             Step::Top(step) => self.top_clause(&step.selection),
+            Step::Over(step) => self.describe_over(&step.over),
             Step::Join(step) => self.join_clause(step),
         };
         with_plain_windows(&clause)

@@ -180,12 +180,15 @@ impl Planner<'_> {
 
     /// Returns the window whose start and end are both among some keys of `input`, and the key with its end.
     pub(super) fn window_in(&self, input: &Relation, keys: &[Expr]) -> Option<(Window, Expr)> {
+        self.window_among(keys).filter(|_| !input.traits.changes)
+    }
+
+    /// Does the same for a step that can take rows back from an open window.
+    pub(super) fn window_among(&self, keys: &[Expr]) -> Option<(Window, Expr)> {
         let has_start =
             |window| keys.iter().any(|key| self.role_of(key) == Role::WindowStart(window));
         keys.iter().find_map(|key| match self.role_of(key) {
-            Role::WindowEnd(window) if has_start(window) && !input.traits.changes => {
-                Some((window, key.clone()))
-            }
+            Role::WindowEnd(window) if has_start(window) => Some((window, key.clone())),
             _ => None,
         })
     }

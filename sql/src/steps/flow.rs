@@ -110,6 +110,7 @@ impl Planner<'_> {
             Step::Unnest(step) => self.compile_unnest(step, &demand)?,
             Step::Aggregate(step) => self.compile_aggregate(step, &demand)?,
             Step::Top(step) => self.compile_top(step, &demand)?,
+            Step::Over(step) => self.compile_over(step, &demand)?,
             Step::Join(step) => self.compile_join(step, traits.lasting, &demand)?,
         };
 

@@ -6,7 +6,6 @@ use super::flow::{Compiled, Demand, Time, Wanted, check_repeatable, reads_ambien
 use super::{Lasting, Planner, Relation, Step, Traits};
 use crate::calc::intervals::with_offset;
 use crate::functions::markers::AS_OF;
-use crate::operators::as_of::AsOf;
 use crate::operators::join::{Bounds, Expiry, Join};
 use crate::operators::lifetimes::Lifetimes;
 use crate::operators::pairing::{Pairing, Side};
@@ -180,8 +179,11 @@ impl Planner<'_> {
         let mut traits = left.input.traits.and(&right.input.traits);
 
         // A pair is forgotten with either of its rows, but a row without a partner only with itself.
-        let of_pairs = left.input.traits.lasting.min(right.input.traits.lasting);
+        let mut of_pairs = left.input.traits.lasting.min(right.input.traits.lasting);
         let outer = step.sides.iter().filter(|side| side.is_outer);
+        if left.input.traits.changes && !matches!(step.method, Method::Symmetric(_)) {
+            of_pairs = left.input.traits.lasting;
+        }
         traits.lasting = outer.map(|side| side.input.traits.lasting).fold(of_pairs, Ord::max);
 
         let is_endless =
@@ -336,7 +338,7 @@ impl Planner<'_> {
         }
         let pairing = self.pairing(&step, &columns, own_conditions)?;
         if step.method == Method::Lookup {
-            return Ok((self.compile_lookup(step.sides, &columns, pairing)?, layout));
+            return Ok((self.compile_lookup(step.sides, &columns, pairing, demand)?, layout));
         }
 
         let (sources, memory) = step.memory();
@@ -354,7 +356,7 @@ impl Planner<'_> {
         let right = self.compile_input(right, Side::Right, &columns, &required, demand)?;
         let parameters = parameters.and(left.parameters).and(right.parameters);
         let slots = [left.slots, right.slots];
-        let mut flows = [left.flow, right.flow];
+        let flows = [left.flow, right.flow];
 
         let node = match step.method {
             Method::Symmetric(bounds) => {
@@ -378,11 +380,9 @@ impl Planner<'_> {
                 Node::Join(flows, Stateful::new(join, step.timing, parameters))
             }
             _ => {
-                let has_versions = matches!(step.timing, Timing::InEventTime { .. });
-                let mut as_of =
-                    Stateful::new(AsOf { pairing, slots, has_versions }, step.timing, parameters);
-                as_of.context.awaits_table = !has_versions && self.await_table(&mut flows);
-                Node::AsOf(flows, as_of)
+                let is_kept = retracts[Side::Left] && self.must_keep(lasting, demand.counting());
+                let time_to_live = self.settings.time_to_live.filter(|_| !is_kept);
+                self.compile_as_of(flows, pairing, slots, step.timing, time_to_live, parameters)
             }
         };
         Ok((node, layout))

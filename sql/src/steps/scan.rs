@@ -8,6 +8,7 @@ use crate::catalog::CatalogTable;
 use crate::operators::calc::EventTime;
 use crate::plan::{Node, Plan, Scan};
 use crate::problem::{PlanResult, refuse};
+use crate::row::zones;
 use crate::settings::REPEATED_CHANGES;
 use crate::settings::{Edition, PARTITION_FOLDERS};
 use datafusion_common::Column;
@@ -53,6 +54,12 @@ impl Planner<'_> {
             }
             self.columns[ids[stored]].role = Role::EventTime { lag: 0 };
             outputs[time] = reference(ids[stored]);
+
+            let is_local = self.settings.zone.is_some()
+                && zones::of(&self.columns[ids[stored]].data_type).is_none();
+            if is_local && table.clock_delay.is_some() {
+                refuse!(near: name, "the event time of '{name}' is a local time, so it can't follow the clock; declare it as TIMESTAMP_LTZ");
+            }
         }
 
         let traits = Traits {
@@ -158,7 +165,7 @@ impl Planner<'_> {
         let by_default = plan
             .inserts
             .iter()
-            .find(|(table, _)| table.has_partitioned_files() && chosen.is_none());
+            .find(|(table, _)| !table.folder_columns().is_empty() && chosen.is_none());
         plan.has_partition_folders = chosen.unwrap_or(self.edition == Edition::Present);
         plan.differs_from_first_edition =
             by_default.is_some() || self.has_found_keys && self.settings.join_plan.is_none();

@@ -1,20 +1,26 @@
 //! `FOR SYSTEM_TIME AS OF`: joins with the version of a row at an event time, with its newest one, or with a lookup.
 
 use super::columns::{Id, Role, id_of, ids_in, reference, references, substitute};
-use super::flow::{Time, Wanted};
+use super::edits::{Memory, of_kind};
+use super::flow::{Demand, Time, Wanted, position_or_push};
 use super::join::{JoinInput, JoinStep, Method};
 use super::{Planner, Relation, Step, scan};
+use crate::operators::as_of::{AsOf, LeftChanges};
 use crate::operators::calc::UNTIL_THE_END;
+use crate::operators::found_pairs::FoundPairs;
 use crate::operators::lookup::Lookup;
 use crate::operators::pairing::{Pairing, Side};
-use crate::operators::stateful::Timing;
+use crate::operators::slots::Slots;
+use crate::operators::stateful::{Stateful, Timing};
 use crate::plan::{Flow, Node};
 use crate::problem::{PlanResult, refuse};
-use crate::row::zones;
+use crate::row::{types, zones};
 use crate::tables::lookup::LookupTable;
 use arrow::datatypes::DataType;
 use datafusion_common::Column;
 use datafusion_expr::{Expr, lit};
+use std::ops::Range;
+use tidegate::operator::StateParameters;
 
 /// The key and the time of a table's versions.
 struct Versions {
@@ -25,14 +31,9 @@ struct Versions {
 impl Planner<'_> {
     pub(super) fn join_versions(&mut self, step: &mut JoinStep, time: &Expr) -> PlanResult {
         let [left, right] = &step.sides;
-        if left.input.traits.changes {
-            refuse!(
-                "the rows on the left of FOR SYSTEM_TIME AS OF must not change; join before the step that changes them, or use a plain JOIN"
-            );
-        }
 
-        let role = self.role_of(time);
-        let is_by_clock = role == Role::ProcessingTime;
+        let is_by_clock = self.role_of(time) == Role::ProcessingTime
+            || left.input.traits.changes && self.comes_from_clock(time);
         if is_by_clock
             && matches!(&*right.input.step, Step::Scan(source, _) if source.table.allows_lookups())
         {
@@ -40,6 +41,10 @@ impl Planner<'_> {
             if self.find_keys(step, |key| matches!(key, Expr::Column(_)))?.is_empty() {
                 refuse!("a lookup needs an equality with a column of its table; add one after ON");
             }
+        } else if is_by_clock && left.input.traits.changes {
+            refuse!(
+                "rows that change can't be joined with a stream AS OF PROCTIME(); use their event time, or a plain JOIN"
+            );
         } else {
             let versions = self.unwrap_versions(step)?;
             let found = self.find_keys(step, |key| versions.key.contains(key))?;
@@ -59,6 +64,16 @@ impl Planner<'_> {
 
         step.sides[Side::Right].columns.iter().for_each(|id| self.columns[*id].role = Role::Plain);
         Ok(())
+    }
+
+    /// Returns `true` for `PROCTIME()`, also after steps that have stored it.
+    fn comes_from_clock(&self, time: &Expr) -> bool {
+        match time {
+            Expr::Column(column) if let Some(source) = &self.columns[id_of(column)].source => {
+                self.comes_from_clock(source)
+            }
+            _ => self.role_of(time) == Role::ProcessingTime,
+        }
     }
 
     fn use_event_time(
@@ -131,7 +146,7 @@ impl Planner<'_> {
                 top
             }
             _ => refuse!(
-                "{} has no versions; give it a PRIMARY KEY, or join a view that keeps the newest row with ROW_NUMBER",
+                "{} has no versions; give it a PRIMARY KEY, or join a view that keeps the newest row with ROW_NUMBER, ordered by a time with a WATERMARK",
                 right.input.traits.tables
             ),
         };
@@ -154,7 +169,7 @@ impl Planner<'_> {
     }
 
     /// Makes the inputs of a join by the clock tell when its table has been read. Returns `false` if that can't be known.
-    pub(super) fn await_table(&mut self, [left, right]: &mut [Flow; 2]) -> bool {
+    fn await_table(&mut self, [left, right]: &mut [Flow; 2]) -> bool {
         let Node::Scan(index) = *right.node else { return false };
         let reading = &mut self.readings[index];
         if reading.table.table.is_of_program() {
@@ -172,6 +187,7 @@ impl Planner<'_> {
         [left, right]: [JoinInput; 2],
         columns: &[Vec<Id>; 2],
         pairing: Pairing,
+        demand: &Demand,
     ) -> PlanResult<Node> {
         let Step::Scan(source, ids) = &*right.input.step else {
             unreachable!("only a table is looked up")
@@ -210,12 +226,91 @@ impl Planner<'_> {
             keys,
             on_error: self.settings.on_error(),
         };
-        let wanted = Wanted {
+        let mut wanted = Wanted {
             keys: left.keys,
             values: self.sources(&columns[Side::Left]),
             ..Wanted::default()
         };
-        Ok(Node::Lookup(self.flow(left.input, wanted)?, Lookup::new(table.finder()?, pairing)))
+        let memory = left
+            .input
+            .traits
+            .changes
+            .then(|| self.found_pairs(&left.input, &columns.concat(), &mut wanted, demand));
+        let (identity, memory) = memory.transpose()?.unzip();
+
+        let lookup = Lookup::new(table.finder()?, pairing, identity);
+        Ok(Node::Lookup(self.flow(left.input, wanted)?, lookup, memory))
+    }
+
+    /// Returns the columns that identify a changing row on the left of a lookup, and the step that remembers its `results`.
+    fn found_pairs(
+        &mut self,
+        input: &Relation,
+        results: &[Id],
+        wanted: &mut Wanted,
+        demand: &Demand,
+    ) -> PlanResult<(Range<usize>, Stateful<FoundPairs>)> {
+        let width = wanted.keys.len() + wanted.values.len();
+        let key = input.traits.key.as_deref().map(references);
+        let identity = key.as_ref().map_or(0..width, |key| width..width + key.len());
+        wanted.values.extend(key.iter().flatten().cloned());
+
+        let mut timing = self.at_once();
+        if self.must_keep(input.traits.lasting, demand.counting()) {
+            timing = timing.without_expiry();
+        }
+
+        let describe = |id: &Id| {
+            format!("{} {}", self.columns[*id].name, types::name(&self.columns[*id].data_type))
+        };
+        let parameters = of_kind("lookup", timing)
+            .and(self.step_parameters(demand, &input.traits.sources, Memory::Everything))
+            .and(self.input_parameters(demand, "left ", input, wanted)?)
+            .fixed(
+                "key of left rows",
+                format_args!("({})", self.names_of(&key.unwrap_or_default())),
+            )
+            .fixed("stored row", results.iter().map(describe).collect::<Vec<_>>().join(", "));
+        Ok((identity, Stateful::new(FoundPairs, timing, parameters)))
+    }
+
+    pub(super) fn compile_as_of(
+        &mut self,
+        mut flows: [Flow; 2],
+        pairing: Pairing,
+        slots: [Slots; 2],
+        timing: Timing,
+        time_to_live: Option<i64>,
+        mut parameters: StateParameters,
+    ) -> Node {
+        let left = &flows[Side::Left];
+        let left_changes = left
+            .calc
+            .time_column()
+            .filter(|_| left.changes)
+            .map(|time| LeftChanges { time, time_to_live });
+
+        if left_changes.is_some() {
+            parameters = parameters.fixed(
+                "time to live",
+                time_to_live.map_or("none".to_owned(), |millis| format!("{millis} ms")),
+            );
+            let warning = match time_to_live {
+                None => {
+                    "a temporal join keeps all versions while its left rows may change; to limit that, set 'table.exec.state.ttl' before the first run"
+                }
+                Some(_) => {
+                    "a temporal join ignores left rows and their changes once they are 'table.exec.state.ttl' behind the watermark"
+                }
+            };
+            position_or_push(&mut self.warnings, warning.to_owned());
+        }
+
+        let has_versions = matches!(timing, Timing::InEventTime { .. });
+        let mut step =
+            Stateful::new(AsOf { pairing, slots, has_versions, left_changes }, timing, parameters);
+        step.context.awaits_table = !has_versions && self.await_table(&mut flows);
+        Node::AsOf(flows, step)
     }
 }
 

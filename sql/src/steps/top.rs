@@ -6,6 +6,7 @@ use super::flow::{Compiled, Demand, Time, Wanted, position_or_push};
 use super::origins::level;
 use super::reader::{Counting, Reader};
 use super::{Lasting, Planner, Relation, Step};
+use crate::functions::markers::ROW_NUMBER;
 use crate::operators::latest::{Duty, Latest};
 use crate::operators::sorting::Order;
 use crate::operators::stateful::{Stateful, Timing};
@@ -70,16 +71,16 @@ impl Planner<'_> {
         )
     }
 
-    /// Plans `ROW_NUMBER()`, and takes the conditions that its limit makes true.
-    pub(super) fn row_number(
+    /// Plans functions with `OVER`. A single `ROW_NUMBER()` may be a top N, which takes the conditions that its limit makes true.
+    pub(super) fn window_functions(
         &mut self,
         node: &logical_plan::Window,
         conditions: &mut Vec<Expr>,
     ) -> PlanResult<Relation> {
         let input = self.lower(&node.input, Vec::new())?;
-        let [Expr::WindowFunction(call)] = &input.bind_all(&node.window_expr, &node.input)?[..]
-        else {
-            refuse!(near: "OVER", "a SELECT has only one ROW_NUMBER; put the other into a subquery");
+        let call = match &input.bind_all(&node.window_expr, &node.input)?[..] {
+            [Expr::WindowFunction(call)] if call.fun.name() == ROW_NUMBER => call.clone(),
+            _ => return self.over(node, input).map_err(|problem| problem.near("OVER")),
         };
 
         let rank = Expr::from(node.schema.qualified_field(input.outputs.len()));
@@ -94,6 +95,9 @@ impl Planner<'_> {
 
         let keys = call.params.partition_by.clone();
         if limit.is_none() && !self.is_final && self.window_in(&input, &keys).is_none() {
+            if self.completion(&input, &self.over_of(&call)?).is_ok() {
+                return self.over(node, input);
+            }
             refuse!(near: "ROW_NUMBER", "ROW_NUMBER over a stream needs a limit; name it, and add a condition such as WHERE place <= 10 in an outer query");
         }
         self.top(
@@ -135,15 +139,21 @@ impl Planner<'_> {
             LogicalPlan::Sort(node) => (&*node.input, &node.expr[..]),
             other => (other, &[][..]),
         };
-        if limit.is_none() && !self.is_final {
-            refuse!(near: "ORDER", "ORDER BY of a stream needs a LIMIT, because its rows don't end; add one, or leave the order out");
-        }
 
         let rows = self.lower(input, Vec::new())?;
         let order = order
             .iter()
             .map(|sort| Ok(sort.with_expr(rows.bind(&sort.expr, input)?)))
             .collect::<PlanResult<_>>()?;
+        if limit.is_none() && !self.is_final {
+            return match self.sorted_by_time(rows, order) {
+                Ok(sorted) if skipped == 0 => Ok(sorted),
+                _ => {
+                    refuse!(near: "ORDER", "ORDER BY of a stream needs a LIMIT, because its rows don't end; add one, or sort final rows by their event time first")
+                }
+            };
+        }
+
         let mut relation = self.top(
             rows,
             Selection { order, limit, is_permanent: true, ..Selection::default() },
@@ -189,8 +199,13 @@ impl Planner<'_> {
             .collect();
         let keys: Vec<_> =
             selection.keys.iter().map(|key| position_or_push(&mut values, key.clone())).collect();
-        let columns = self.pass_on(&values, |role| {
-            if keeps_first && window.is_none() { role } else { role.within(window) }
+        // Each new version is the row that has just come, so it is as near to the watermark.
+        let keeps_newest =
+            selection.prefers_newer && selection.limit == Some(1) && !input.traits.changes;
+        let columns = self.pass_on(&values, |role| match (role, timing) {
+            (Role::EventTime { .. }, Timing::AtOnce { .. }) if keeps_newest => role,
+            _ if keeps_first && window.is_none() => role,
+            _ => role.within(window),
         })?;
         if let Timing::InEventTime { .. } = timing {
             self.columns[columns[order[0]]].role = Role::EventTime { lag: 0 };

@@ -2,7 +2,7 @@
 
 use super::columns::{Id, Role, among, arguments_of, ids_in, resolve};
 use super::flow::{Compiled, Demand, Wanted, check_repeatable, reads_ambient};
-use super::reader::Use;
+use super::reader::{Reader, Use};
 use super::{Planner, Relation, Step, Traits};
 use crate::functions::markers::{UNNEST, unnested_columns};
 use crate::operators::unnest::{Elements, Unnest};
@@ -84,6 +84,33 @@ impl Planner<'_> {
         Ok(relation)
     }
 
+    /// Returns the reader of the input of a step without state, which passes on `columns` and makes several rows of a `value`.
+    pub(super) fn reader_through(
+        &self,
+        step: &str,
+        input: &Relation,
+        columns: &[Id],
+        value: &Expr,
+        demand: &Demand,
+    ) -> PlanResult<Reader> {
+        let mut reader = demand.reader.clone().unwrap_or_default();
+        if input.traits.changes {
+            let compared = ids_in(&reader.compared).union(&demand.filtered).copied().collect();
+            self.sources(&among(columns, &compared))
+                .iter()
+                .chain([value])
+                .try_for_each(check_repeatable)?;
+        }
+
+        // The old rows must be exactly those that the reader has got.
+        if reader.has_key_of_step() {
+            reader.usage = Use::Shows;
+        }
+        reader.description += &format!(" through {step} after ({})", self.names_of(&input.filters));
+        reader.compared.extend(input.filters.iter().chain([value]).cloned());
+        Ok(reader)
+    }
+
     pub(super) fn compile_unnest(
         &mut self,
         step: UnnestStep,
@@ -92,22 +119,8 @@ impl Planner<'_> {
         let UnnestStep { input, collection, shape, elements, columns } = step;
         let columns = among(&columns, &demand.needed);
 
-        let mut reader = demand.reader.clone().unwrap_or_default();
-        if input.traits.changes {
-            let compared = ids_in(&reader.compared).union(&demand.filtered).copied().collect();
-            self.sources(&among(&columns, &compared))
-                .iter()
-                .chain([&collection])
-                .try_for_each(check_repeatable)?;
-        }
-        // The old elements must be exactly those that the reader has got.
-        if reader.has_key_of_step() {
-            reader.usage = Use::Shows;
-        }
         let number = &self.columns[elements[elements.len() - 1]].name;
-        reader.description +=
-            &format!(" through {number} after ({})", self.names_of(&input.filters));
-        reader.compared.extend(input.filters.iter().chain([&collection]).cloned());
+        let reader = self.reader_through(number, &input, &columns, &collection, demand)?;
 
         let mut deciding = self.sources(&among(&columns, &demand.filtered));
         deciding.push(collection.clone());

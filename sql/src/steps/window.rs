@@ -86,6 +86,9 @@ impl Planner<'_> {
         let time = self
             .time_for_windows(&input, time)
             .map_err(|problem| problem.at(position_of(time)).near(&kind))?;
+        if input.traits.changes && (window.is_by_clock || kind == "SESSION") {
+            refuse!(near: &kind, "rows that change can't be taken back from a SESSION, or a window by PROCTIME(); use TUMBLE, HOP or CUMULATE by a time from the data");
+        }
         let takes_partition = is_table && kind == "SESSION";
         if !partition.is_empty() && !takes_partition {
             refuse!(near: &kind, "the intervals of {kind} must be literals, and only SESSION has a PARTITION BY");
@@ -110,7 +113,7 @@ impl Planner<'_> {
         }
 
         let outputs = [&columns[..], &bounds].concat();
-        let traits = input.traits.with_changes(false);
+        let traits = input.traits.with_changes(input.traits.changes);
         let step = WindowsStep {
             input,
             window,
@@ -131,16 +134,14 @@ impl Planner<'_> {
                 types::name(&data_type)
             );
         }
-        if input.traits.changes {
-            refuse!(
-                "windows over rows that change are not supported; use GROUP BY FLOOR({name} TO HOUR) or the like"
-            );
-        }
 
         match self.role_of(time) {
             Role::ProcessingTime => Ok(Time::of(time, 0)),
             role if let Some(lag) = role.lag() => Ok(Time::of(time, lag)),
             _ if input.traits.is_bounded => Ok(Time::of(time, UNTIL_THE_END)),
+            _ if input.traits.changes => refuse!(
+                "{name} has no watermark in these changing rows; put the window right after a table with a WATERMARK, or use GROUP BY FLOOR({name} TO HOUR)"
+            ),
             _ => refuse!(
                 "{name} has no watermark, so a window would never end; add WATERMARK FOR {name} AS {name} - INTERVAL '5' SECOND to its table"
             ),
@@ -167,7 +168,9 @@ impl Planner<'_> {
         }
 
         let columns = among(&step.columns, &demand.needed);
+        let name = format!("{} by {}", step.window, self.name_of(&step.time.value));
         let wanted = Wanted {
+            reader: self.reader_through(&name, &step.input, &columns, &step.time.value, demand)?,
             values: self.below_step(&references(&columns))?,
             time: Some(step.time),
             ..Wanted::default()

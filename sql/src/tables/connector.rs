@@ -18,6 +18,8 @@ declare_options! { COMMON_OPTIONS:
     CONNECTOR = "connector": Text;
     /// A quiet partition of this table no longer holds windows back after this time.
     IDLE_TIMEOUT = "scan.watermark.idle-timeout": Time;
+    /// Once a partition has been empty for this time, its watermark [follows the clock](../jobs/quiet-topics.md) at that distance.
+    FOLLOW_CLOCK = "scan.watermark.follow-clock": Time;
 }
 
 declare_options! { OUTAGE_OPTIONS:

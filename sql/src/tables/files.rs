@@ -162,8 +162,8 @@ impl Files {
         })
     }
 
-    pub fn is_partitioned(&self) -> bool {
-        !self.partitions.is_empty()
+    pub fn partitions(&self) -> &[String] {
+        &self.partitions
     }
 
     /// Returns the columns that its reader must take from folders. Parquet's does so by itself.
@@ -279,7 +279,7 @@ impl TableConnector for Files {
             Kind::Avro if self.monitor_interval.is_some() => {
                 refuse!("Avro files can't be followed; remove 'source.monitor-interval'")
             }
-            Kind::Raw if self.is_partitioned() => {
+            Kind::Raw if !self.partitions.is_empty() => {
                 refuse!("the format 'raw' takes no columns from folders; remove PARTITIONED BY")
             }
             _ => Ok(()),

@@ -11,7 +11,9 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use tidegate::checkpoint::CheckpointId;
 use tidegate::job::LocalRunner;
-use tidegate::operator::{Poll, RecordOrigin, Signal, Source, SourceReader, StateParameters};
+use tidegate::operator::{
+    Backlog, Poll, RecordOrigin, Signal, Source, SourceReader, StateParameters,
+};
 use tidegate::prelude::*;
 use tidegate_engine::origin::KeptOrigin;
 
@@ -330,7 +332,6 @@ impl<R: SourceReader<Item: IntoChange>> SourceReader for TableReader<R> {
         dead_letters() -> u64;
         progress() -> Option<(u64, u64)>;
         pending() -> Option<u64>;
-        has_caught_up() -> bool;
         partition_count() -> u32;
         needs_checkpoint() -> bool;
         positions() -> Vec<String>;
@@ -341,6 +342,7 @@ impl<R: SourceReader<Item: IntoChange>> SourceReader for TableReader<R> {
         begin_checkpoint(checkpoint: CheckpointId);
         splits() -> Result<Vec<Vec<u8>>>;
         flushed() -> Result<bool>;
+        known_backlog() -> Backlog;
         completed(checkpoint: CheckpointId) -> Result;
         close() -> Result;
     }

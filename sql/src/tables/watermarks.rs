@@ -1,14 +1,18 @@
 //! The watermarks of a table with `WATERMARK FOR`.
 
-use super::Rows;
+use super::{Rows, Table};
 use crate::row::RowChange;
 use tidegate::prelude::*;
 use tidegate::stream::WatermarkGenerator;
 
-pub fn assign(rows: Rows, delay: i64, idle_timeout: Option<Duration>) -> Rows {
+pub fn assign(rows: Rows, delay: i64, table: &Table, idle_timeout: Option<Duration>) -> Rows {
     let mut strategy = WatermarkStrategy::custom(Delayed { delay, highest: None });
-    if let Some(timeout) = idle_timeout {
+    if let Some(timeout) = table.idle_timeout.or(idle_timeout) {
         strategy = strategy.idle_after(timeout);
+    }
+    // Input that ends closes its windows itself.
+    if let Some(delay) = table.clock_delay.filter(|_| !table.is_bounded()) {
+        strategy = strategy.follow_clock(delay);
     }
     rows.watermarks(strategy).boxed()
 }

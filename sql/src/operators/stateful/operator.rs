@@ -109,7 +109,10 @@ impl<L: Logic> Stateful<L> {
             Timing::AtEnd => Timestamp::MAX,
         };
 
-        if !context.emits_at_once() && context.time <= context.reached {
+        if !context.emits_at_once()
+            && context.time <= context.reached
+            && !self.logic.expects_old_rows()
+        {
             self.stats.late.fetch_add(1, Relaxed);
             if context.timing == Timing::PerWindow {
                 return Ok(());

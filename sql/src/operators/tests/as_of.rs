@@ -17,7 +17,7 @@ fn left_join() -> Step<AsOf> {
         condition: Arc::default(),
     };
     Step::new(
-        AsOf { pairing, slots: [slots(1), slots(1)], has_versions: true },
+        AsOf { pairing, slots: [slots(1), slots(1)], has_versions: true, left_changes: None },
         Timing::InEventTime { time_to_live: None },
     )
 }
