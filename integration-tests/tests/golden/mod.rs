@@ -6,6 +6,7 @@
 mod backlog;
 mod functions;
 mod job;
+mod rolling;
 mod tools;
 
 use super::job as savepoint_job;

@@ -51,7 +51,8 @@ impl File {
     }
 
     pub fn is_example(&self) -> bool {
-        self.path.split('/').any(|part| part == "examples") || self.is_in("integration-tests/benchmarks")
+        self.path.split('/').any(|part| part == "examples")
+            || self.path.starts_with("integration-tests/benchmarks/")
     }
 
     fn is_in_test_folder(&self) -> bool {
