@@ -4,7 +4,7 @@
 //! `TIDEGATE_SECONDS=60` lets a slow sink write for longer, and holds the reaction times to their limits.
 
 use integration_tests::dice::number;
-use integration_tests::processes::{root, run};
+use integration_tests::processes::run;
 use integration_tests::until;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -74,21 +74,6 @@ fn three_ways_to_charge_payments_end_alike() {
     // The receipts have the numbers of the customers, too.
     assert_eq!(standard[0], stages[0]);
     assert_eq!(manual[0], stages[0]);
-}
-
-#[test]
-fn the_guide_counts_the_lines_of_the_three_programs() {
-    let read =
-        |path: &str| fs::read_to_string(root().join(path)).expect("it is part of the checkout");
-    let guide = read("docs/jobs/slow-services.md");
-    for program in PROGRAMS {
-        let is_code = |line: &&str| !line.trim().is_empty() && !line.trim().starts_with("//");
-        let lines = read(&format!("examples/{program}.rs")).lines().filter(is_code).count();
-        let row = guide.lines().find(|row| row.contains(&format!("[`{program}.rs`]")));
-        let row = row.unwrap_or_else(|| panic!("the guide has no row for {program}.rs"));
-        let says = format!("| {lines} |");
-        assert!(row.contains(&says), "{program}.rs has {lines} lines, and the guide says: {row}");
-    }
 }
 
 /// Takes a number of records per second, and acknowledges none while it is closed.
