@@ -96,7 +96,7 @@ def frames() -> bool:
     runs = [[measure(SQL, streaming(1_000_000) + query.format(rows - 1)).seconds for rows in (10, 100_000)] for _ in range(3)]
     small, large = map(min, zip(*runs, strict=True))
     print(f"growth: frames of 10 and 100,000 rows: {small:.2f} and {large:.2f} CPU-s, {large / small:.1f} times", flush=True)
-    return large <= 2 * small
+    return bool(large <= 2 * small)
 
 
 def streaming(rows: int) -> str:
