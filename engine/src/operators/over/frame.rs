@@ -34,7 +34,7 @@ pub enum Bound {
 /// The time at which a record is emitted. A frame can only reach records that have come by then.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameClock {
-    /// When the watermark reaches it.
+    /// At the watermark that reaches it.
     Event,
     /// At once.
     Processing,
