@@ -222,9 +222,10 @@ class Golden(unittest.TestCase):
         # A job without rows creates the topic of the markers.
         empty_targets()
         run(WAITING_TABLES + "INSERT INTO topic SELECT 'a', 1 WHERE false", f"--checkpoint-dir={folder()}")
-        resume_after([*earlier, committed])
-        self.assertEqual(rows_of("topic"), "c,8")
+        resume_after(earlier)
+        self.assertEqual(rows_of("topic"), "a,1 a,2 b,4 c,8")
         self.assertEqual(rows_of("pg"), "a,1 a,2 b,4 c,8")
 
-        resume_after(earlier)
+        # With this marker, the rows of the savepoint count as committed.
+        resume_after([committed])
         self.assertEqual(rows_of("topic"), "a,1 a,2 b,4 c,8 c,8")
