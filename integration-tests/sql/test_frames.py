@@ -16,7 +16,7 @@ from test_scripts import Refusing
 
 COLUMNS = "id BIGINT, k BIGINT, v BIGINT, f DOUBLE, d DECIMAL(8, 2), t TIMESTAMP(3)"
 AGGREGATES = "count(*) OVER w, sum(v) OVER w, min(v) OVER w, max(-id) OVER w, count(DISTINCT v) OVER w, sum(f) FILTER (WHERE v > 9) OVER w"
-BY_PLACE = "first_value(v) OVER w, last_value(v) OVER w, lag(v) OVER w, lag(id, 3, -id) OVER w, row_number() OVER w"
+BY_PLACE = "first_value(v) OVER w, last_value(v) OVER w, lag(v) OVER w, lag(v, 3, -id) OVER w, row_number() OVER w"
 RANKS = "rank() OVER w, dense_rank() OVER w"
 SECONDS = "INTERVAL '20' SECOND"
 

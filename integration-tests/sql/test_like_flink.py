@@ -31,7 +31,7 @@ HOURLY = f"(SELECT {BOUNDS}, window_time AS w, count(*) AS c FROM TUMBLE({TIME},
 # Each query has three columns.
 QUERIES = [
     f"SELECT count(*), sum(c), max(c) FROM (SELECT count(*) OVER (ORDER BY t RANGE {HOUR} PRECEDING) AS c FROM e)",
-    "SELECT x, LAG(x, 1, -1) OVER w, LAST_VALUE(x) OVER w FROM (SELECT NULLIF(MOD(s, 7), 3) AS x, t FROM e) WINDOW w AS (ORDER BY t)",
+    "SELECT x, LAG(x, 1) OVER w, LAST_VALUE(x) OVER w FROM (SELECT NULLIF(MOD(s, 7), 3) AS x, t FROM e) WINDOW w AS (ORDER BY t)",
     "SELECT k, x, o FROM n CROSS JOIN UNNEST(a) WITH ORDINALITY AS u (x, o)",
     "SELECT k, x, 0 FROM n LEFT JOIN UNNEST(n.a) AS u (x) ON TRUE",
     "SELECT k, u.p, z FROM n, UNNEST(n.r) AS u, UNNEST(u.q) AS v (z)",
