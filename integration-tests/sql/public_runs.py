@@ -14,8 +14,8 @@ import corpora
 from engines import SQL, folder, saved
 from public_scripts import OFFLINE, name_of_table, obstacles
 
-# Some recipes have windows of five minutes.
-RECIPE_SECONDS = 400
+# Some recipes have windows of ten minutes.
+RECIPE_SECONDS = 700
 GENERATED = {"faker", "datagen", "print", "blackhole"}
 
 
