@@ -78,6 +78,8 @@ class Edits(unittest.TestCase):
 
         edited = attempt(text.replace("BY (a)", "BY (b)"), f"--restore={stopped}", f"--checkpoint-dir={folder()}")
         self.assertIn("'into f in folders by a'", edited.stderr)
+        flat = attempt(text.replace("PARTITIONED BY (a)", ""), f"--restore={stopped}", f"--checkpoint-dir={folder()}")
+        self.assertIn("partition it as before", flat.stderr)
 
     def test_edits_that_continue(self) -> None:
         edits = [

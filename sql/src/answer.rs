@@ -125,7 +125,7 @@ impl Printer {
     }
 
     fn print_page(&mut self, out: &mut impl Collector<String>) -> Result {
-        let mut page = std::mem::take(&mut self.page);
+        let page = std::mem::take(&mut self.page);
         if self.format == Format::Table {
             for cells in self.header.iter().chain(&page) {
                 self.widths
@@ -135,12 +135,19 @@ impl Printer {
             }
         }
 
+        let mut lines: Vec<_> = page.iter().map(|cells| self.line(cells)).collect();
         if let Some(header) = self.header.take() {
-            let rule = (self.format == Format::Table)
-                .then(|| self.widths.iter().map(|width| "-".repeat(*width)).collect());
-            page.splice(..0, std::iter::once(header).chain(rule));
+            let mut start = vec![self.line(&header)];
+            if self.format == Format::Table {
+                let rule: Vec<_> = self.widths.iter().map(|width| "-".repeat(*width)).collect();
+                start.push(self.line(&rule));
+            }
+
+            // The progress line counts records, so the header shares that of the first row.
+            start.extend(lines.drain(..lines.len().min(1)));
+            out.collect(Timestamp::MIN, start.join("\n"))?;
         }
-        page.iter().try_for_each(|cells| out.collect(Timestamp::MIN, self.line(cells)))
+        lines.into_iter().try_for_each(|line| out.collect(Timestamp::MIN, line))
     }
 }
 

@@ -301,6 +301,11 @@ impl<E> FileSink<E> {
             // `is_file` is false for a part that an older run has deleted since it was listed.
             if is_part_name(&name) && !entry.path().is_dir() {
                 part_files.push(entry.path());
+            } else if !self.overwrite && name.contains('=') && entry.path().is_dir() {
+                return Err(Error::user(format_args!(
+                    "{path} contains the partition '{name}', and this sink has no partitions; \
+                     partition it as before, or name another folder"
+                )));
             } else if !self.overwrite && name != FOLDER_LOCK {
                 return Err(Error::user(format_args!(
                     "{path} contains '{name}', which is not a part file of an earlier run; \

@@ -94,6 +94,9 @@ pub fn changes(parser: &mut Parser<'_>, zone: LocalZone) -> PlanResult<TableDefi
         return Ok(table);
     }
     if take(parser, "RESET") {
+        if parser.peek_nth_token(1).token == Token::RParen {
+            refuse!(near: "RESET", "RESET needs the name of an option, as in RESET ('name')");
+        }
         list(parser, |parser| quoted(parser).map(|name| table.reset.push(name)))?;
         return Ok(table);
     }

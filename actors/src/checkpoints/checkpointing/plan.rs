@@ -21,8 +21,8 @@ impl Checkpointing {
         }
 
         tracing::warn!(
-            "the job keeps the plan of its saved state, in which a join lacks a key and compares more rows than it needs to, \
-             or files lack the folders of their partitions; a new job without that state gets the present plan"
+            "the job keeps the plan of its saved state, which an earlier version has made; \
+             a new job without that state gets the present plan, which EXPLAIN shows"
         );
         Ok(earlier.clone())
     }
