@@ -2,6 +2,7 @@
 
 use super::super::job::{Run, env, target};
 use super::rocksdb;
+use super::tools::exported_and_imported;
 use integration_tests::until;
 use std::path::Path;
 use std::sync::Arc;
@@ -93,6 +94,7 @@ fn define(env: &StreamEnv, reach: i64, pause: Option<Arc<AtomicBool>>) -> Collec
 #[test]
 #[ignore = "writes the golden savepoint"]
 fn write_rolling() {
+    assert!(!Path::new(GOLDEN).exists(), "golden data is never overwritten");
     let folder = tempfile::tempdir().expect("a folder");
     let run = Run { parallelism: 1, state: rocksdb(folder.path()), ..Run::default() };
     let env = env(&run, &folder.path().join("checkpoints"));
@@ -111,15 +113,19 @@ fn write_rolling() {
 
 #[test]
 fn frames_and_joins_resume_unless_their_parameters_differ() {
-    let resume = |parallelism, reach| {
+    let resume = |savepoint: &Path, parallelism, reach| {
         let folder = tempfile::tempdir().expect("a folder");
-        let env = env(&Run { parallelism, ..Run::from(Path::new(GOLDEN)) }, folder.path());
+        let env = env(&Run { parallelism, ..Run::from(savepoint) }, folder.path());
         let lines = define(&env, reach, None);
         env.execute("rolling").map(|_| lines.values())
     };
 
-    for parallelism in [1, 3] {
-        let mut lines = resume(parallelism, 300).expect("it ends well");
+    let golden = Path::new(GOLDEN);
+    let folder = tempfile::tempdir().expect("a folder");
+    let imported = exported_and_imported(golden, folder.path(), "rows.jsonl");
+
+    for (savepoint, parallelism) in [(golden, 1), (golden, 3), (&imported, 2)] {
+        let mut lines = resume(savepoint, parallelism, 300).expect("it ends well");
         lines.sort();
         let expected = [
             "foreign Some(None) Some(Some(601))",
@@ -133,6 +139,6 @@ fn frames_and_joins_resume_unless_their_parameters_differ() {
         assert_eq!(lines, expected);
     }
 
-    let refusal = resume(1, 400).expect_err("it lacks older rows").to_string();
+    let refusal = resume(golden, 1, 400).expect_err("it lacks older rows").to_string();
     assert!(refusal.contains("upper bound"), "{refusal}");
 }

@@ -4,7 +4,7 @@ use super::{GOLDEN, assert_same, carry_on, golden, recorded, saved};
 use integration_tests::processes::{Ended, command, run_command};
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 fn state(verb: &str, savepoint: &Path, more: &[&str]) -> Ended {
@@ -38,18 +38,16 @@ fn older_savepoints_have_the_types_that_the_job_describes() {
     }
 }
 
-fn exports_and_imports_each_state(name: &str, file: &str) {
-    let golden = Path::new(GOLDEN).join(name);
-    let folder = tempfile::tempdir().expect("a folder");
-    let path_of = |name: &str| folder.path().join(name).display().to_string();
-    let original = saved(&golden);
-    let mut newest = original.clone();
+/// Exports each state to a `file` in `folder`, and returns the savepoint into which all were imported again.
+pub(super) fn exported_and_imported(original: &Path, folder: &Path, file: &str) -> PathBuf {
+    let path_of = |name: &str| folder.join(name).display().to_string();
+    let mut newest = original.to_owned();
 
-    let filled = readable(&original)
+    let filled = readable(original)
         .into_iter()
         .filter(|(path, state)| state["entries"] != 0 && !path.starts_with("watermarks#"));
     for (number, (path, listed)) in filled.enumerate() {
-        let exported = state("export", &original, &[&path, "--to", &path_of(file)]).well();
+        let exported = state("export", original, &[&path, "--to", &path_of(file)]).well();
         assert!(
             listed["estimated"] == true
                 || exported.contains(&format!(" {} entries", listed["entries"])),
@@ -61,7 +59,14 @@ fn exports_and_imports_each_state(name: &str, file: &str) {
         assert_eq!(imported.code, Some(0), "{imported:?}");
         newest = next.into();
     }
+    assert_ne!(newest, original, "no state is readable");
+    newest
+}
 
+fn exports_and_imports_each_state(name: &str, file: &str) {
+    let golden = Path::new(GOLDEN).join(name);
+    let folder = tempfile::tempdir().expect("a folder");
+    let newest = exported_and_imported(&saved(&golden), folder.path(), file);
     assert_same(&carry_on(&golden, &newest, 3).expect("it resumes"), &recorded(&golden), name);
 }
 

@@ -115,3 +115,33 @@ fn parts_that_fail_together_lose_and_double_nothing() {
         assert_counts(&payments);
     });
 }
+
+#[test]
+fn a_job_with_a_sequence_of_sources_restarts_as_a_whole() {
+    Cases::of_this_test().run(|way| {
+        let env = env(way);
+        let payments = add_part(&env, way, "payments", &[]);
+        let folder = way.path("");
+        let numbers = way.gather("numbers");
+        let half = |name, start: u64| env.source(name, Generator::new(100, move |n| start + n));
+        half("archive", 0)
+            .followed_by(half("live", 100))
+            .inspect(move |n| {
+                if *n == 100 {
+                    fail_once(&folder, "live");
+                }
+            })
+            .sink("numbers", numbers.clone());
+
+        let job = env.start("shop").expect("it starts");
+        let telemetry = job.telemetry().clone();
+        job.wait().expect("it ends well");
+
+        let mut numbers: Vec<u64> = numbers.values();
+        numbers.sort_unstable();
+        assert_eq!(numbers, Vec::from_iter(0..200));
+        assert_counts(&payments);
+        let events = telemetry.journal.events(0);
+        assert!(!events.iter().any(|event| event.text.contains("the others keep running")));
+    });
+}
