@@ -16,6 +16,21 @@ pub(crate) fn prefetch<T>(items: &[T]) {
     }
 }
 
+/// Does the work of `partition_point` for a short slice that may not be in the cache. It loads every eighth item side by side,
+/// and then those between two of them. That takes two waits, and a quarter of the lines.
+#[inline]
+pub(crate) fn search_uncached<T>(items: &[T], is_before: impl Fn(&T) -> bool) -> usize {
+    const BLOCK: usize = 8;
+
+    let (blocks, _) = items.as_chunks::<BLOCK>();
+    blocks.iter().for_each(|[.., last]| prefetch(std::slice::from_ref(last)));
+    let start = BLOCK * blocks.partition_point(|[.., last]| is_before(last));
+
+    let block = &items[start..items.len().min(start + BLOCK - 1)];
+    prefetch(block);
+    start + block.partition_point(is_before)
+}
+
 /// Asks for the first 64 bytes at an address, which may be in two lines.
 #[inline]
 pub fn prefetch_start<T>(start: *const T) {

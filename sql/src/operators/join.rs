@@ -4,7 +4,7 @@
 
 pub use tidegate_engine::operators::Interval as Bounds;
 
-use super::join_order::{JoinOrder, Rows, count_while, take};
+use super::join_order::{JoinOrder, Rows, count_while, replace, take};
 use super::lifetimes::{Lifetimes, Rule};
 use super::outliving::{after_joins, margin};
 use super::paged_rows::{Input, RowPages, find};
@@ -19,6 +19,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use tidegate::operator::{Either, StateVisitor};
 use tidegate::prelude::*;
+use tidegate_engine::memory::prefetch_start;
 use tidegate_engine::operators::join::{Matching, Pairs};
 
 /// A join that stores the rows of both sides.
@@ -51,7 +52,7 @@ pub enum Expiry {
 }
 
 /// A row of one side, with the number of pairs that it is in. That is only kept up to date on an outer side.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct Stored {
     pub time: Timestamp,
     partners: u64,
@@ -88,6 +89,8 @@ fn has_rows(entry: &Timed<Sides>, side: Side) -> bool {
 pub struct Overflow {
     pages: RowPages<Stored>,
     matching: Matching<Stored, Row>,
+    /// The new version of that change has taken the place of the old one already.
+    is_stored: bool,
 }
 
 impl Join {
@@ -282,27 +285,41 @@ impl Logic for Join {
         } else {
             0..0
         };
-        let old = match &change.before {
-            Some(row) => self.remove(
-                &mut self.rows(side, key, entry, pages, context.timing)?,
-                side,
-                row,
-                context,
-            )?,
-            None => None,
-        };
-
-        // The results of a forgotten row still count, so those of its next version must not.
-        let was_forgotten = change.before.is_some() && old.is_none();
-        let would_count_twice = was_forgotten && self.ends_exactly(side);
-        let new = change.after.filter(|_| !would_count_twice).map(|row| Stored {
+        let new = change.after.map(|row| Stored {
             time: context.time,
             partners: 0,
             row: self.slots[side].store(self.pairing.values(side, &row)),
         });
 
+        let mut old = None;
+        overflow.is_stored = false;
+        if let Some(row) = &change.before {
+            let mut rows = self.rows(side, key, entry, pages, context.timing)?;
+            // An outer row must count its partners before it is stored.
+            if let Some(new) = new.as_ref().filter(|_| !self.pairing.is_outer[side])
+                && let JoinOrder::ByFingerprint(slots) = self.order(side, context.timing)
+            {
+                old = replace(&mut rows, slots, self.pairing.values(side, row), new)?;
+                overflow.is_stored = old.is_some();
+            }
+            if old.is_none() {
+                old = self.remove(&mut rows, side, row, context)?;
+            }
+        }
+
+        // The results of a forgotten row still count, so those of its next version must not.
+        let was_forgotten = change.before.is_some() && old.is_none();
+        let would_count_twice = was_forgotten && self.ends_exactly(side);
+        let new = new.filter(|_| !would_count_twice);
+
         overflow.matching.begin(&Results { join: self, context }, side, (old, new), partners);
         self.proceed(key, entry, overflow, context)
+    }
+
+    fn prefetch(sides: &Sides) {
+        for rows in sides {
+            rows.front().into_iter().chain(rows.back()).for_each(|stored| prefetch_start(stored));
+        }
     }
 
     fn proceed(
@@ -312,7 +329,7 @@ impl Logic for Join {
         overflow: &mut Overflow,
         context: &mut Context,
     ) -> Result {
-        let Overflow { pages, matching } = overflow;
+        let Overflow { pages, matching, is_stored } = overflow;
         let side = matching.side;
         let mut others = self.rows(side.other(), key, entry, pages, context.timing)?;
         for (before, after) in matching.advance(&Results { join: self, context }, &mut others)? {
@@ -320,7 +337,7 @@ impl Logic for Join {
         }
 
         context.is_unfinished = !matching.is_finished();
-        if let Some(new) = matching.take_new() {
+        if let Some(new) = matching.take_new().filter(|_| !*is_stored) {
             self.rows(side, key, entry, pages, context.timing)?.insert(new, Ordering::Greater)?;
         }
         self.schedule(entry, context);

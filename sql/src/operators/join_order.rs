@@ -70,3 +70,17 @@ pub fn take(rows: &mut Rows<'_>, slots: &Slots, values: &[Value]) -> Result<Opti
     }
     Ok(None)
 }
+
+/// Does the same and stores the new version, in one search. Returns `None` and does nothing unless both belong to one place.
+pub fn replace(
+    rows: &mut Rows<'_>,
+    slots: &Slots,
+    values: &[Value],
+    new: &Stored,
+) -> Result<Option<Stored>> {
+    if !rows.has_tail() || !slots.stores_as_given() {
+        return Ok(None);
+    }
+    let rank = Value::Int(slots.clustered_fingerprint(values) as i64);
+    rows.replace_in_tail(&rank, |stored| *stored.row == *values, new)
+}

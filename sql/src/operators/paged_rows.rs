@@ -8,7 +8,10 @@ use crate::row::Value;
 use std::collections::VecDeque;
 use tidegate::operator::StateVisitor;
 use tidegate::prelude::*;
+use tidegate_engine::memory::prefetch_start;
 use tidegate_engine::state::paged::{ListOrder, PagedList, Pages, Place, TailIndex, Tree};
+
+const PREFETCHED_ROWS: usize = 32;
 
 /// A fingerprint, and the place of its row.
 type Pointer = (u64, Place<Value>);
@@ -133,6 +136,12 @@ where
     let head = rows.head().len();
     let (earlier, later) = (0..start.min(head), start..head);
     if head == rows.len() {
+        // Each row has an allocation of its own, and the search would wait for one after the other.
+        rows.head()
+            .iter()
+            .rev()
+            .take(PREFETCHED_ROWS)
+            .for_each(|row| prefetch_start(row.as_ref().as_ptr()));
         let places = later.chain(earlier.rev());
         return Ok(slots.find(places.map(|index| (index, rows.head()[index].as_ref())), values));
     }

@@ -31,13 +31,22 @@ impl Pairing {
         !row[..self.keys - self.nullable_keys].iter().any(Value::is_missing)
     }
 
+    #[inline]
     pub fn pair(
         &self,
         side: Side,
         own: impl Iterator<Item = Value>,
         other: impl Iterator<Item = Value>,
     ) -> Row {
-        if side == Side::Left { own.chain(other).collect() } else { other.chain(own).collect() }
+        let mut row = Vec::with_capacity(self.widths.iter().sum());
+        if side == Side::Left {
+            row.extend(own);
+            row.extend(other);
+        } else {
+            row.extend(other);
+            row.extend(own);
+        }
+        row.into()
     }
 
     /// Returns the result of a row without a partner, if it has one.
@@ -48,6 +57,7 @@ impl Pairing {
     }
 
     /// Keeps the pairs that meet the condition. Those on which it fails go to `rejects`.
+    #[inline]
     pub fn check(&self, pairs: &mut Vec<Numbered>, rejects: Option<&Rejects>) -> Result {
         if self.condition.filters.is_empty() {
             return Ok(());

@@ -75,8 +75,18 @@ impl Slots {
         &self.of_column
     }
 
+    /// Returns `true` unless an edit has moved or removed a column.
+    #[inline]
+    pub fn stores_as_given(&self) -> bool {
+        self.of_column.iter().copied().eq(0..self.saved.len())
+    }
+
+    #[inline]
     pub fn store(&self, values: &[Value]) -> Row {
-        self.store_after(&[], values)
+        match values.get(..self.count()) {
+            Some(given) if self.stores_as_given() => given.into(),
+            _ => self.store_after(&[], values),
+        }
     }
 
     /// Returns a stored row that begins with other values.
@@ -91,6 +101,7 @@ impl Slots {
     }
 
     /// Returns the value of a column, which is unknown in a row from before the column was added.
+    #[inline]
     pub fn get<'a>(&self, stored: &'a [Value], column: usize) -> &'a Value {
         stored.get(self.of_column[column]).unwrap_or(Value::UNKNOWN)
     }
@@ -105,6 +116,7 @@ impl Slots {
     }
 
     /// Returns a hash that is the same for all stored rows of one length that [fit](Slots::fits) a change. Checkpoints contain it.
+    #[inline]
     pub fn fingerprint(&self, stored: &[Value]) -> u64 {
         let mut hasher = KeyHasher::default();
         hasher.write_usize(stored.len());
@@ -116,6 +128,7 @@ impl Slots {
 
     /// Returns a [fingerprint](Slots::fingerprint) whose high bits depend only on the first column. That is usually the key of
     /// a changing row, so both versions of an update are sorted into the same page. Checkpoints contain it.
+    #[inline]
     pub fn clustered_fingerprint(&self, stored: &[Value]) -> u64 {
         const LOW_BITS: u64 = (1 << 40) - 1;
 
@@ -124,6 +137,7 @@ impl Slots {
     }
 
     /// Returns `true` if a change can take back a stored row. One from before an edit fits if the columns that it has do.
+    #[inline]
     pub fn fits(&self, stored: &[Value], values: &[Value]) -> bool {
         // Version 0.1.1 stored an unknown value as `NULL`.
         let is_same =

@@ -68,7 +68,7 @@ pub trait Logic: Clone + Send + 'static {
     type Input: Send + 'static;
     type Content: Content;
     /// The state of large keys beside their entries.
-    type Overflow: Default + Send;
+    type Overflow: Default + Send + 'static;
 
     fn add(
         &self,

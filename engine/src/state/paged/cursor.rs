@@ -6,6 +6,7 @@ use super::page::{
 use crate::checkpoint::{Key, StateValue};
 use crate::error::Result;
 use crate::hash::part_hash;
+use crate::memory::prefetch;
 use crate::state::{BackedTable, Size};
 
 /// The size from which a leaf splits, however few items it has.
@@ -21,6 +22,7 @@ pub(super) struct KeyPages<'a, K, S, V> {
 
 impl<'a, K: Key, S: StateValue, V: StateValue> KeyPages<'a, K, S, V> {
     /// Points the id at a page, and returns its hash.
+    #[inline]
     fn select(&mut self, number: u64) -> u64 {
         self.id.number = number;
         part_hash(self.key_hash, number)
@@ -30,20 +32,24 @@ impl<'a, K: Key, S: StateValue, V: StateValue> KeyPages<'a, K, S, V> {
         KeyPages { table: self.table, id: self.id, key_hash: self.key_hash }
     }
 
+    #[inline]
     fn into_page(mut self, number: u64) -> Result<Option<&'a Page<S, V>>> {
         let hash = self.select(number);
         self.table.get(hash, self.id)
     }
 
+    #[inline]
     fn into_page_mut(mut self, number: u64) -> Result<Option<&'a mut Page<S, V>>> {
         let hash = self.select(number);
         self.table.get_mut(hash, self.id)
     }
 
+    #[inline]
     pub fn get(&mut self, number: u64) -> Result<Option<&Page<S, V>>> {
         self.reborrow().into_page(number)
     }
 
+    #[inline]
     fn get_mut(&mut self, number: u64) -> Result<&mut Page<S, V>> {
         self.reborrow().into_page_mut(number)?.ok_or_else(missing_page)
     }
@@ -99,6 +105,7 @@ impl<'a, K: Key, S: StateValue, V: StateValue> KeyPages<'a, K, S, V> {
         Ok(())
     }
 
+    #[inline]
     pub fn trees(&mut self) -> Result<&[(Vec<u32>, Header)]> {
         Ok(match self.get(DIRECTORY)? {
             Some(Page::Directory(directory)) => &directory.trees,
@@ -237,6 +244,12 @@ impl<'a, K: Key, S: StateValue + Clone, V: StateValue> Cursor<'a, K, S, V> {
         }
     }
 
+    /// Returns the item here between its two neighbours, if the leaf has all three.
+    pub(super) fn with_neighbours(&mut self) -> Result<Option<&mut [(S, V); 3]>> {
+        let Page::Leaf(items) = self.pages.get_mut(self.page)? else { return Err(missing_page()) };
+        Ok(self.offset.checked_sub(1).and_then(|first| items[first..].first_chunk_mut()))
+    }
+
     /// Inserts an item, which must be the one that was sought, or greater than all others at the end.
     pub fn insert(mut self, item: (S, V)) -> Result {
         if self.is_tree_empty() {
@@ -262,6 +275,7 @@ impl<'a, K: Key, S: StateValue + Clone, V: StateValue> Cursor<'a, K, S, V> {
 
     fn insert_into_leaf(&mut self, item: (S, V)) -> Result<Split<S>> {
         let Page::Leaf(items) = self.pages.get_mut(self.page)? else { return Err(missing_page()) };
+        prefetch(&items[self.offset..]);
         let is_large = items.len() * Size::of(&item).bytes >= MAX_LEAF_BYTES;
         items.insert(self.offset, item);
         if items.len() < self.page_items && !is_large {

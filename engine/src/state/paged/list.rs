@@ -311,6 +311,39 @@ impl<'a, K: Key, T: StateValue, O: ListOrder<T>, I: TailIndex<O::Rank, T>>
         Ok(Some(item))
     }
 
+    /// Puts `new` in the place of the first item of the tail with this rank, and returns that. It does nothing unless that item
+    /// meets the condition, and `new` plainly belongs to the same place. Ranks must be [separate](ListOrder::separate_ranks).
+    pub fn replace_in_tail(
+        &mut self,
+        rank: &O::Rank,
+        is_wanted: impl Fn(&T) -> bool,
+        new: &T,
+    ) -> Result<Option<T>>
+    where
+        T: Clone,
+    {
+        if self.tail_len == 0 {
+            return Ok(None);
+        }
+        let compare =
+            |(known, _): &Place<O::Rank>, rank: &O::Rank| self.order.compare_ranks(known, rank);
+        let mut cursor = self.tail.seek(|known| compare(known, rank).is_lt())?;
+        let Some([(previous, _), (place, item), (next, _)]) = cursor.with_neighbours()? else {
+            return Ok(None);
+        };
+
+        let new_rank = self.order.rank(new);
+        let fits = compare(previous, &new_rank).is_lt() && compare(next, &new_rank).is_gt();
+        if !fits || compare(place, rank).is_ne() || !is_wanted(item) {
+            return Ok(None);
+        }
+
+        let old_rank = std::mem::replace(&mut place.0, new_rank);
+        self.index.remove((old_rank, place.1), item, self.tail_len)?;
+        self.index.add(place, new, self.tail_len - 1)?;
+        Ok(Some(std::mem::replace(item, new.clone())))
+    }
+
     /// Removes the first item if it meets a condition.
     #[inline]
     pub fn pop_front_if(&mut self, is_wanted: impl FnOnce(&T) -> bool) -> Result<Option<T>> {

@@ -9,7 +9,7 @@ use crate::checkpoint::schema::Shape;
 use crate::checkpoint::{CheckpointedState, Key, StateValue, StateVisitor};
 use crate::error::Result;
 use crate::hash::key_hash;
-use crate::memory::prefetch;
+use crate::memory::{prefetch, search_uncached};
 use crate::state::BackedTable;
 use crate::time::Timestamp;
 use std::any::type_name;
@@ -330,12 +330,9 @@ impl<K: Key, S: StateValue + Clone, V: StateValue> Tree<'_, K, S, V> {
         self.root()?.descend(
             |branch, _| {
                 prefetch(&branch.children);
-                branch.bounds.partition_point(&is_before)
+                search_uncached(&branch.bounds, &is_before)
             },
-            |items, _| {
-                prefetch(items);
-                items.partition_point(|(known, _)| is_before(known))
-            },
+            |items, _| search_uncached(items, |(known, _)| is_before(known)),
         )
     }
 

@@ -8,6 +8,7 @@ use crate::row::{RowChange, Value};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::thread;
 use tidegate::job::SubtaskStats;
 use tidegate::operator::{Clock, Keyed, Operator, Progress, Signal, StateParameters, StateVisitor};
 use tidegate::prelude::*;
@@ -23,7 +24,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The number of entries from which a table outgrows the processor's cache. Then a step gathers some rows, and has the
 /// processor load their entries side by side.
-const MANY_ENTRIES: usize = if cfg!(test) { 2 } else { 1 << 14 };
+const MANY_ENTRIES: usize = if cfg!(test) { 2 } else { 1 << 12 };
 const MAX_GATHERED_ROWS: usize = if cfg!(test) { 2 } else { 32 };
 
 /// The operator that runs a [`Logic`].
@@ -217,6 +218,18 @@ impl<L: Logic> Stateful<L> {
 
     fn is_behind(&self) -> bool {
         !self.context.results.is_empty() || self.unfinished.is_some() || !self.waiting.is_empty()
+    }
+}
+
+impl<L: Logic> Drop for Stateful<L> {
+    /// Freeing a million rows takes a second, for which a query that has ended need not wait. Usually the process exits first.
+    fn drop(&mut self) {
+        if self.watermark == Timestamp::MAX && self.entries.count_in_memory() > 0 {
+            let entries = std::mem::replace(&mut self.entries, Scheduled::new(()));
+            let state = (entries, std::mem::take(&mut self.overflow));
+            // Without a thread, the state is freed here.
+            _ = thread::Builder::new().name("tidegate-free".to_owned()).spawn(|| drop(state));
+        }
     }
 }
 

@@ -401,6 +401,27 @@ fn the_rows_of_a_large_key_are_found_after_each_edit_of_the_columns() {
 }
 
 #[test]
+fn the_rows_of_a_large_key_are_found_after_updates_in_place() {
+    let mut step = Step::new(join([false; 2], None), AT_ONCE);
+    step.operator.logic.slots[Side::Left] = slots(2);
+    step.operator.logic.pairing.widths[Side::Left] = 2;
+    step.restart();
+
+    // Rows with the same first column are neighbours, so only some updates keep their place.
+    let version = |id: i64, round: i64| vec![Some(id % 40), Some(100 * round + id)];
+    let of = |id, round| row(&[vec![Some(1)], version(id, round)].concat());
+    for round in 0..6 {
+        for id in 0..60 {
+            let old = (round > 0).then(|| of(id, round - 1));
+            push(&mut step, 0, Side::Left, RowChange::new(old, Some(of(id, round))));
+        }
+    }
+
+    push(&mut step, 0, Side::Right, RowChange::insert(row(&[Some(1), Some(7)])));
+    assert_eq!(step.result(), sorted((0..60).map(|id| [version(id, 5), vec![Some(7)]].concat())));
+}
+
+#[test]
 fn imported_rows_are_sorted_by_their_times() {
     let rows = [3_i64, 1, 2].map(|time| (Timestamp(time), 0_u64, row(&[])));
     let imported = (None::<Timestamp>, Some([rows.to_vec(), Vec::new()]));
