@@ -64,6 +64,13 @@ impl<T> ConnectJson<T> {
     }
 }
 
+/// Looks at the first key of an object, because a failed attempt to read an envelope costs as much as a whole record.
+#[inline]
+fn may_be_envelope(members: &[u8]) -> bool {
+    let first = members.trim_ascii_start();
+    first.starts_with(br#""schema""#) || first.starts_with(br#""payload""#)
+}
+
 fn is_schema(json: &Value) -> bool {
     json.is_null()
         || json["type"].as_str().is_some_and(|name| TYPES.contains(&&*name.to_lowercase()))
@@ -76,8 +83,9 @@ impl<T: DeserializeOwned + 'static> Decoder for ConnectJson<T> {
     fn decode(&mut self, message: &Message<'_>) -> Decoded<T> {
         let record = match message.bytes() {
             [0, ..] => Err("it starts with a schema id, not with JSON; read it as Avro".to_owned()),
-            object @ [b'{', ..]
-                if let Ok(WithSchema { schema, payload }) = serde_json::from_slice(object)
+            object @ [b'{', members @ ..]
+                if may_be_envelope(members)
+                    && let Ok(WithSchema { schema, payload }) = serde_json::from_slice(object)
                     && let Some(meaning) = self.meaning_of(schema.get()) =>
             {
                 meaning.read(payload).map_err(|misfit| misfit.describe("key"))

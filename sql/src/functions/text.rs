@@ -194,6 +194,13 @@ fn split_index(values: &[Value]) -> ValueResult {
         Ok(index) if !text.is_empty() && separator.is_empty() => {
             text.split(char::is_whitespace).nth(index).into()
         }
+        // A search for a text builds tables first.
+        Ok(index)
+            if !text.is_empty()
+                && let Ok(sign) = separator.parse::<char>() =>
+        {
+            text.split(sign).nth(index).into()
+        }
         Ok(index) if !text.is_empty() => text.split(separator).nth(index).into(),
         _ => Value::Null,
     })

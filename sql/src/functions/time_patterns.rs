@@ -1,15 +1,18 @@
 //! Functions that print and read times with Java's patterns, such as `yyyy-MM-dd`.
 
-use super::typed::Typed;
+use super::typed::{Typed, to_arrays};
 use super::{Functions, clock, constant, convert_arguments};
 use crate::problem::{PlanResult, refuse};
+use crate::row::arrays::from_array;
 use crate::row::time::{self, SECOND_MICROS, to_civil, to_micros};
 use crate::row::types::TIMESTAMP;
 use crate::row::zones::{self, LocalZone, Zone};
 use crate::row::{Value, ValueResult};
+use arrow::array::StringBuilder;
 use arrow::datatypes::DataType;
 use jiff::fmt::strtime::BrokenDownTime;
 use jiff::tz::Offset;
+use std::sync::Arc;
 
 const DEFAULT_FORMAT: &str = "%Y-%m-%d %H:%M:%S";
 /// Stand-ins for what `strftime` lacks: weeks as in the United States, and an offset that may be `Z`.
@@ -87,8 +90,29 @@ fn print(
     micros_of: fn(&Value) -> i64,
 ) -> PlanResult<Typed> {
     let format = arguments.get(1).map(translate).transpose()?.unwrap_or(DEFAULT_FORMAT.to_owned());
-    Typed::strict(arguments, DataType::Utf8, move |values| {
-        printed(micros_of(&values[0]), zone, &format)
+    let shows_fraction = format.contains('f');
+    let lacks_pattern =
+        arguments.get(1).and_then(Typed::value).is_some_and(|pattern| pattern.is_null());
+
+    // Neighbours are usually in the same second, and then have the same text.
+    Typed::by_batch(arguments, DataType::Utf8, move |columns, rows| {
+        let mut texts = StringBuilder::new();
+        let mut latest = (None, Value::Null);
+        for time in from_array(&to_arrays(&columns[..1], rows)?[0]) {
+            if time.is_null() || lacks_pattern {
+                texts.append_null();
+                continue;
+            }
+
+            let micros = micros_of(&time);
+            let shown =
+                Some(if shows_fraction { micros } else { micros.div_euclid(SECOND_MICROS) });
+            if shown != latest.0 {
+                latest = (shown, printed(micros, zone, &format)?);
+            }
+            texts.append_value(latest.1.text());
+        }
+        Ok(Arc::new(texts.finish()))
     })
 }
 

@@ -189,6 +189,7 @@ impl Layout {
     }
 
     /// Returns a row as it is read from a record without values.
+    #[inline]
     pub fn nulls(&self) -> Row {
         (0..self.width).map(|_| Value::Null).collect()
     }
@@ -200,6 +201,15 @@ impl Layout {
             row[index] = value;
         }
         row
+    }
+
+    /// Copies the values of its own columns to the same places in a new row.
+    pub fn copy_of(&self, row: &[Value]) -> Row {
+        let places = || self.columns.iter().filter_map(|column| column.index);
+        let mut copy: Row =
+            (0..places().max().map_or(0, |last| last + 1)).map(|_| Value::Null).collect();
+        places().for_each(|index| copy[index] = row[index].clone());
+        copy
     }
 
     /// Returns the value that the first column has in a row.

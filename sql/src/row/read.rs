@@ -181,6 +181,7 @@ struct Name<F> {
 impl<'de, F: FnMut(&str, Option<usize>)> DeserializeSeed<'de> for Name<F> {
     type Value = Option<usize>;
 
+    #[inline]
     fn deserialize<D: Deserializer<'de>>(self, input: D) -> Result<Self::Value, D::Error> {
         input.deserialize_identifier(self)
     }
@@ -193,6 +194,7 @@ impl<F: FnMut(&str, Option<usize>)> Visitor<'_> for Name<F> {
         f.write_str("the name of a field")
     }
 
+    #[inline]
     fn visit_str<E: Error>(mut self, name: &str) -> Result<Self::Value, E> {
         let position = if self.names.get(self.expected) == Some(&name) {
             Some(self.expected)

@@ -47,8 +47,51 @@ pub fn resolution(data_type: &DataType) -> i64 {
 }
 
 /// Returns the last value of a type that is not after a time.
+#[inline]
 pub fn value_at(micros: i64, data_type: &DataType) -> Value {
-    Value::time(floor(micros, resolution(data_type)))
+    // A division by a constant takes a tenth of the time.
+    match resolution(data_type) {
+        1 => Value::time(micros),
+        1000 => Value::Time(micros.div_euclid(1000)),
+        unit => Value::time(floor(micros, unit)),
+    }
+}
+
+/// Reads only the form that nearly all files have, `2024-01-31 10:20:30` with up to six more digits, and does so quickly.
+#[inline]
+pub fn parse_plain(text: &str) -> Option<i64> {
+    let (whole, rest) = text.as_bytes().split_first_chunk::<19>()?;
+    let separators = [whole[4], whole[7], whole[10], whole[13], whole[16]];
+    if !matches!(&separators, b"-- ::" | b"--T::") {
+        return None;
+    }
+
+    let fraction = match rest {
+        [] => 0,
+        [b'.', digits @ ..] if (1..=6).contains(&digits.len()) => {
+            number_of(digits)? * 10_i64.pow(6 - digits.len() as u32)
+        }
+        _ => return None,
+    };
+    let pair_at = |start: usize| number_of(&whole[start..start + 2]);
+    let date =
+        civil::Date::new(number_of(&whole[..4])? as i16, pair_at(5)? as i8, pair_at(8)? as i8)
+            .ok()?;
+    let (hour @ ..24, minute @ ..60, second @ ..60) = (pair_at(11)?, pair_at(14)?, pair_at(17)?)
+    else {
+        return None;
+    };
+
+    let seconds = date.duration_since(EPOCH.date()).as_secs() + 3600 * hour + 60 * minute + second;
+    Some(seconds * SECOND_MICROS + fraction)
+}
+
+/// Returns the value of at most 18 digits.
+#[inline(always)]
+pub(super) fn number_of(digits: &[u8]) -> Option<i64> {
+    digits.iter().try_fold(0, |number, digit| {
+        digit.is_ascii_digit().then(|| 10 * number + i64::from(digit - b'0'))
+    })
 }
 
 /// Reads a date with an optional time and offset. A space or `T` may stand between date and time.
@@ -95,4 +138,18 @@ fn with_two_digits(text: &str) -> String {
 
 pub fn parse_time_of_day(text: &str) -> Option<i64> {
     Some(to_micros(EPOCH.date().to_datetime(text.parse().ok()?)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    proptest::proptest! {
+        #[test]
+        fn a_plain_time_is_read_as_by_the_library(
+            text in r"[0-9]{4}-[01][0-4]-[0-3][019][ T][0-2][034]:[056][09]:[05][09](\.[0-9]{0,6})?"
+        ) {
+            assert_eq!(parse_plain(&text), parse(&text));
+        }
+    }
 }

@@ -54,6 +54,7 @@ impl Value {
     }
 
     /// Returns the key for some columns. A single column needs no allocation.
+    #[inline]
     pub fn key(columns: &[Value]) -> Self {
         match columns {
             [] => Value::Null,
@@ -245,7 +246,7 @@ impl PartialOrd for Value {
 }
 
 impl Hash for Value {
-    #[inline]
+    #[inline(always)]
     fn hash<H: Hasher>(&self, state: &mut H) {
         match self {
             Value::Int(number) | Value::Time(number) | Value::Micros(number) => {

@@ -14,6 +14,13 @@ impl Serialize for TableRow {
     }
 }
 
+impl Layout {
+    /// Appends a row as JSON, and needs no copy of it.
+    pub fn write_json(&self, values: &[Value], out: &mut Vec<u8>) -> serde_json::Result<()> {
+        write_fields(self, values, &mut serde_json::Serializer::new(out))
+    }
+}
+
 fn write_fields<S: Serializer>(
     layout: &Layout,
     values: &[Value],

@@ -169,15 +169,15 @@ impl<T: AsRef<Row>> Encoder<T> for Codec {
     }
 
     fn encode(&mut self, values: &T, out: &mut Vec<u8>) -> Result<(), String> {
-        let row = self.layout.row(values.as_ref().clone());
-        dispatch! { &mut self.inner, format => format.encode(&row, out),
-            Inner::Json(_) => serde_json::to_writer(out, &row).map_err(|error| error.to_string()),
+        let row = values.as_ref();
+        dispatch! { &mut self.inner, format => format.encode(&self.layout.row(row.clone()), out),
+            Inner::Json(_) => self.layout.write_json(row, out).map_err(|error| error.to_string()),
             Inner::RawNumber(number) => {
-                number.write(self.layout.first(&row.values), out);
+                number.write(self.layout.first(row), out);
                 Ok(())
             },
             Inner::Raw => {
-                out.extend_from_slice(self.layout.first(&row.values).bytes());
+                out.extend_from_slice(self.layout.first(row).bytes());
                 Ok(())
             }
         }

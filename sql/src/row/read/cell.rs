@@ -63,6 +63,65 @@ impl Cell<'_> {
         )
     }
 
+    /// Reads the most common texts, which mean the same under all rules.
+    #[inline(always)]
+    fn of_plain_text(self, text: &str) -> Option<Value> {
+        if text.is_empty() || self.rules.null_text.as_deref() == Some(text) {
+            return None;
+        }
+
+        let may_round = || self.rules.exactness == Exactness::Rounding && !self.rules.has_exact_key;
+        let has_digits = |most| text.len() <= most && !matches!(text.as_bytes(), [b'0', _, ..]);
+        match &self.column.data_type {
+            DataType::Utf8 => Some(text.into()),
+            DataType::Int64 if has_digits(18) => time::number_of(text.as_bytes()).map(Value::Int),
+            DataType::Int32 if has_digits(9) => time::number_of(text.as_bytes()).map(Value::Int),
+            plain @ DataType::Timestamp(_, None) if may_round() => {
+                Some(time::value_at(time::parse_plain(text)?, plain))
+            }
+            _ => None,
+        }
+    }
+
+    #[inline(never)]
+    fn of_any_text<E: Error>(self, text: &str) -> Result<Value, E> {
+        let is_csv = self.rules.notation == Notation::Csv;
+        if is_csv && (text.is_empty() || self.rules.null_text.as_deref() == Some(text)) {
+            return Ok(Value::Null);
+        }
+        if let time @ DataType::Timestamp(..) = &self.column.data_type {
+            if let Ok(number) = text.parse() {
+                return self.visit_i64(number);
+            }
+            if self.rules.is_from_debezium
+                && let Some(micros) = debezium_times::infinity(text)
+            {
+                return Ok(time::value_at(micros, time));
+            }
+        }
+        if self.is_inferred() && self.would_cut(text) {
+            return self.finish(Err(text::invalid(text, &self.column.data_type)));
+        }
+
+        if self.rules.has_exact_key
+            && self.rules.key.contains(&self.column.name)
+            && exact::is_rounded(text, &self.column.data_type)
+        {
+            return Err(E::custom(format_args!(
+                "the key {}",
+                exact::too_fine(text, &self.column.data_type)
+            )));
+        }
+
+        self.finish(if is_csv {
+            self.of_csv(text)
+        } else {
+            text::parse_field(text, &self.column.data_type).and_then(|value| {
+                exact::check_text(text, self.column, self.rules.exactness).map(|()| value)
+            })
+        })
+    }
+
     /// Reads a field of CSV, whose numbers may have a decimal comma and separators.
     fn of_csv(self, field: &str) -> ValueResult {
         let data_type = &self.column.data_type;
@@ -94,7 +153,6 @@ impl Cell<'_> {
         }
 
         let micros = match data_type {
-            DataType::Int64 => return Ok(Value::Int(number)),
             time if time.is_temporal() && self.is_inferred() => None,
             DataType::Timestamp(..) if self.rules.is_from_debezium => {
                 Some(debezium_times::timestamp(number, self.column, self.rules.debezium_unit))
@@ -160,6 +218,7 @@ impl<'de> DeserializeSeed<'de> for MapKey<'_> {
 impl<'de> DeserializeSeed<'de> for Cell<'_> {
     type Value = Value;
 
+    #[inline]
     fn deserialize<D: Deserializer<'de>>(self, input: D) -> Result<Value, D::Error> {
         match self.rules.notation {
             Notation::Csv if self.has_fraction() => {
@@ -246,14 +305,21 @@ impl<'de> Visitor<'de> for Cell<'_> {
         }
     }
 
+    #[inline]
     fn visit_i64<E: Error>(self, number: i64) -> Result<Value, E> {
-        self.finish(self.of_integer(number))
+        match self.column.data_type {
+            DataType::Int64 => Ok(Value::Int(number)),
+            DataType::Int32 if i32::try_from(number).is_ok() => Ok(Value::Int(number)),
+            _ => self.finish(self.of_integer(number)),
+        }
     }
 
+    #[inline]
     fn visit_u64<E: Error>(self, number: u64) -> Result<Value, E> {
         self.visit_i128(number.into())
     }
 
+    #[inline]
     fn visit_i128<E: Error>(self, number: i128) -> Result<Value, E> {
         i64::try_from(number)
             .map_or_else(|_| self.visit_str(&number.to_string()), |number| self.visit_i64(number))
@@ -277,42 +343,9 @@ impl<'de> Visitor<'de> for Cell<'_> {
         }
     }
 
+    #[inline]
     fn visit_str<E: Error>(self, text: &str) -> Result<Value, E> {
-        let is_csv = self.rules.notation == Notation::Csv;
-        if is_csv && (text.is_empty() || self.rules.null_text.as_deref() == Some(text)) {
-            return Ok(Value::Null);
-        }
-        if let time @ DataType::Timestamp(..) = &self.column.data_type {
-            if let Ok(number) = text.parse() {
-                return self.visit_i64(number);
-            }
-            if self.rules.is_from_debezium
-                && let Some(micros) = debezium_times::infinity(text)
-            {
-                return Ok(time::value_at(micros, time));
-            }
-        }
-        if self.is_inferred() && self.would_cut(text) {
-            return self.finish(Err(text::invalid(text, &self.column.data_type)));
-        }
-
-        if self.rules.has_exact_key
-            && self.rules.key.contains(&self.column.name)
-            && exact::is_rounded(text, &self.column.data_type)
-        {
-            return Err(E::custom(format_args!(
-                "the key {}",
-                exact::too_fine(text, &self.column.data_type)
-            )));
-        }
-
-        self.finish(if is_csv {
-            self.of_csv(text)
-        } else {
-            text::parse_field(text, &self.column.data_type).and_then(|value| {
-                exact::check_text(text, self.column, self.rules.exactness).map(|()| value)
-            })
-        })
+        self.of_plain_text(text).map_or_else(|| self.of_any_text(text), Ok)
     }
 
     fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<Value, E> {

@@ -57,9 +57,11 @@ impl Kafka {
         if let Some(key) =
             self.key_codec(table, 0, |column| Some(skipped + table.written_index(column)?))?
         {
+            let layout = key.layout;
             let is_null = key.is_null();
             sink = sink.optional_encoded_key(key, move |message: &Outgoing| {
-                (!is_null(&message.row)).then(|| message.clone())
+                (!is_null(&message.row))
+                    .then(|| Outgoing { row: layout.copy_of(&message.row), ..*message })
             });
         }
         sink = with_metadata(sink, table, skipped);
