@@ -32,10 +32,13 @@ pub use bundled::{PartitionedFileSink, TextOut};
 pub use format::{Csv, CsvOut, Encode, Format, Framing, JsonLines, JsonLinesOut, Lines, LinesOut};
 pub use messages::Messages;
 #[cfg(feature = "parquet")]
-#[doc(hidden)]
-pub use parquet::folders::partitions_of;
-#[cfg(feature = "parquet")]
 pub use parquet::{ParquetOut, ParquetSource};
+#[cfg(feature = "parquet")]
+#[doc(hidden)]
+pub use parquet::{
+    columns::{ColumnReader, Columns},
+    folders::partitions_of,
+};
 pub use sink::FileSink;
 pub use sink::writer::FileWriter;
 pub use source::reader::FileReader;

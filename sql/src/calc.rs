@@ -1,5 +1,6 @@
 //! Computes filters and expressions for a batch of rows. A bad row fails alone.
 
+mod columns;
 pub mod compile;
 pub mod intervals;
 
@@ -8,7 +9,7 @@ use crate::row::arrays::{from_array, to_array};
 use crate::row::text::{self, Style};
 use crate::row::view::named;
 use crate::row::{Row, Value, ValueResult, decimal};
-use arrow::array::{RecordBatch, RecordBatchOptions};
+use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{Fields, SchemaRef};
 use arrow::error::ArrowError;
 use datafusion_common::DataFusionError;
@@ -105,16 +106,23 @@ impl Program {
         self.sums.is_empty() && self.filters.is_empty() && !computes
     }
 
-    /// Replaces a row with its result. `computed` returns the value of the formula for an output.
+    /// Replaces a row with its result. `computed` returns the value of the formula for an output. The old row becomes the
+    /// `spare` one, whose memory serves the next result if it has the same width.
     #[inline]
-    pub fn choose(&self, row: &mut Row, mut computed: impl FnMut(usize) -> Value) {
+    pub fn choose(&self, row: &mut Row, spare: &mut Row, mut computed: impl FnMut(usize) -> Value) {
         let values = self.outputs.iter().enumerate().map(|(index, output)| match output {
             Output::Move(column) => std::mem::take(&mut row[*column]),
             Output::Copy(path) => path.read(row).clone(),
             Output::Constant(value) => value.clone(),
             Output::Compute(_) => computed(index),
         });
-        *row = values.collect();
+
+        if spare.len() == self.outputs.len() {
+            spare.iter_mut().zip(values).for_each(|(place, value)| *place = value);
+        } else {
+            *spare = values.collect();
+        }
+        std::mem::swap(row, spare);
     }
 
     fn keeps_columns(&self) -> bool {
@@ -204,8 +212,9 @@ impl Program {
             })
             .collect();
 
+        let mut spare = Row::default();
         for (_, row) in rows {
-            self.choose(row, |output| computed[output].next().unwrap_or_default());
+            self.choose(row, &mut spare, |output| computed[output].next().unwrap_or_default());
         }
     }
 
@@ -300,11 +309,13 @@ impl Formula {
                     to_array(&Vec::from_iter(&values), field.data_type())
                 }
             });
-        let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
-        let batch =
-            RecordBatch::try_new_with_options(self.schema.clone(), columns.collect(), &options)?;
+        Ok(from_array(&self.of_inputs(columns.collect(), rows.len())?))
+    }
 
-        Ok(from_array(&self.physical.evaluate(&batch)?.into_array_of_size(rows.len())?))
+    fn of_inputs(&self, inputs: Vec<ArrayRef>, rows: usize) -> Result<ArrayRef, DataFusionError> {
+        let options = RecordBatchOptions::new().with_row_count(Some(rows));
+        let batch = RecordBatch::try_new_with_options(self.schema.clone(), inputs, &options)?;
+        self.physical.evaluate(&batch)?.into_array_of_size(rows)
     }
 }
 

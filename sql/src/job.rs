@@ -89,10 +89,11 @@ impl<'a> Builder<'a> {
     }
 
     fn scan(&mut self, scan: Scan, stream: Option<ProgramTable>) -> Result<Vec<Rows>> {
-        let Scan { table, columns, calc, readers, is_awaited, parameters } = scan;
+        let Scan { table, columns, calc, readers, pushdown, is_awaited, parameters } = scan;
         let uid = source_uid(&table.name);
         let reading = Reading {
             is_awaited,
+            pushdown,
             parameters,
             ..Reading::new(self.env, &table, &columns, self.settings.on_error(), self.stop.clone())
         };
@@ -141,7 +142,7 @@ impl<'a> Builder<'a> {
         }
         .start()?;
         // Files of two layouts can't be read as one table, so saved state fits only its own.
-        let folders = match table.folder_columns() {
+        let folders = match table.partitions() {
             columns @ [_, ..] if has_folders => format!(" in folders by {}", columns.join(", ")),
             _ => String::new(),
         };

@@ -25,6 +25,7 @@ mod runs;
 pub mod slots;
 pub mod sorting;
 pub mod stateful;
+pub mod summaries;
 pub mod top;
 pub mod unnest;
 pub mod windows;

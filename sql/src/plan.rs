@@ -15,6 +15,7 @@ use crate::operators::windows::Window;
 use crate::problem::{PlanResult, refuse};
 use crate::row::Row;
 use crate::tables::Table;
+use crate::tables::columns::Pushdown;
 use arrow::datatypes::Fields;
 use std::sync::Arc;
 use tidegate::operator::StateParameters;
@@ -77,6 +78,7 @@ pub struct Scan {
     /// Computes the event time, if the table has one.
     pub calc: Option<Calc>,
     pub readers: usize,
+    pub pushdown: Pushdown,
     /// One of them is an [`Node::AwaitedScan`].
     pub is_awaited: bool,
     /// The parameters of its readers, if they get its changes without a step that has state.

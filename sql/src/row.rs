@@ -3,6 +3,7 @@
 //! Checkpoints contain these types. Values don't know their SQL type, which the plan has as one of Arrow's.
 
 pub mod arrays;
+pub mod batch;
 pub mod cast;
 pub mod decimal;
 mod items;
@@ -53,12 +54,24 @@ impl RowChange {
         RowChange::new(Some(row), None)
     }
 
+    /// Returns what stands for many new rows of one group. Only a source sends it, to a `GROUP BY` that expects no old versions,
+    /// so the number of rows and their encoded accumulators can take that place. Checkpoints never contain it.
+    pub fn summary(key: &[Value], rows: u64, encoded: &[u8]) -> Self {
+        RowChange::new(Some([Value::Int(rows as i64), encoded.into()].into()), Some(key.into()))
+    }
+
+    /// Returns the rows and accumulators of a [summary](RowChange::summary), in a stream without old versions.
+    pub fn as_summary(&self) -> Option<(u64, &[u8])> {
+        self.before.as_ref().map(|parts| (parts[0].int() as u64, parts[1].bytes()))
+    }
+
     /// Returns `true` for a change without a row. A source emits one to say that it has read what its table had at the start.
     pub fn is_empty(&self) -> bool {
         self.before.is_none() && self.after.is_none()
     }
 
     /// Iterates over the versions of the row that it has.
+    #[inline]
     pub fn rows_mut(&mut self) -> impl Iterator<Item = &mut Row> {
         self.before.iter_mut().chain(&mut self.after)
     }
@@ -79,6 +92,7 @@ impl RowChange {
     }
 
     /// Returns the key of a row whose first `count` columns form it.
+    #[inline]
     pub fn key(&self, count: usize) -> Value {
         Value::key(&self.row()[..count])
     }

@@ -4,6 +4,7 @@
 //! times, and whether its rows change. The second starts at the result, and compiles only the columns that are needed.
 
 mod aggregate;
+mod bounds;
 mod clauses;
 mod columns;
 mod edits;

@@ -2,6 +2,7 @@
 
 pub mod advice;
 mod avro_schema;
+pub mod columns;
 mod connector;
 mod custom;
 mod declared;
@@ -241,7 +242,7 @@ impl Table {
     }
 
     /// Returns the columns of `PARTITIONED BY`, if this is a table of files.
-    pub fn folder_columns(&self) -> &[String] {
+    pub fn partitions(&self) -> &[String] {
         self.connector_as().map_or(&[], files::Files::partitions)
     }
 

@@ -1,6 +1,7 @@
 //! Parquet files, in local folders and in buckets.
 
 pub(crate) mod chunks;
+pub(super) mod columns;
 pub(super) mod folders;
 pub(crate) mod footer;
 mod opening;

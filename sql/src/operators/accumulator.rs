@@ -107,8 +107,19 @@ impl Call {
     }
 
     /// Adds a value with the `weight` 1, or takes it back with -1.
-    #[inline]
+    #[inline(always)]
     pub fn add(&self, accumulator: &mut Accumulator, value: &Value, weight: i64) {
+        // Counts and sums of integers are most of all calls, and need no call of a function.
+        match (&mut *accumulator, value) {
+            (Accumulator::Count(count), Value::Int(_)) => *count += weight,
+            (Accumulator::Exact { .. }, Value::Int(number)) => {
+                add_exact(accumulator, weight, i128::from(*number) * i128::from(weight))
+            }
+            _ => self.add_any(accumulator, value, weight),
+        }
+    }
+
+    fn add_any(&self, accumulator: &mut Accumulator, value: &Value, weight: i64) {
         match accumulator {
             _ if value.is_null() => {}
             _ if value.is_unknown() => *accumulator = Accumulator::Absent,
@@ -314,6 +325,7 @@ impl Call {
     }
 }
 
+#[inline]
 fn add_exact(accumulator: &mut Accumulator, more: i64, added: i128) {
     let Accumulator::Exact { count, sum } = accumulator else { return };
     *count += more;

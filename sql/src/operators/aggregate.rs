@@ -11,6 +11,7 @@ use tidegate::Result;
 use tidegate::operator::{StateParameters, StateVisitor};
 use tidegate::window::Aggregator;
 use tidegate_engine::aggregator::ValueSets;
+use tidegate_engine::checkpoint::codec;
 use tidegate_engine::memory::prefetch_start;
 use tidegate_engine::state::paged::Pages;
 
@@ -50,6 +51,10 @@ impl Aggregator<RowChange> for Aggregates {
     const MAY_HAVE_SETS: bool = true;
 
     fn create(&self) -> Self::Acc {
+        if self.slots.stores_as_given() {
+            return self.calls.iter().map(Call::create).collect();
+        }
+
         let mut accumulators = vec![Accumulator::Absent; self.slots.count()];
         for (call, slot) in self.each() {
             accumulators[slot] = call.create();
@@ -128,6 +133,8 @@ impl ValueSets<Box<[Accumulator]>> for Aggregates {
 pub struct Groups {
     pub aggregates: Aggregates,
     pub keys: usize,
+    /// Its input has only new rows, and [summaries](RowChange::summary) of them.
+    pub gets_summaries: bool,
 }
 
 /// The state of one key.
@@ -160,6 +167,21 @@ impl Tails {
 }
 
 impl Groups {
+    pub fn new(aggregates: Aggregates, keys: usize) -> Self {
+        Groups { aggregates, keys, gets_summaries: false }
+    }
+
+    fn add_summary(&self, group: &mut Group, rows: u64, encoded: &[u8]) -> Result {
+        let accumulators: Vec<Accumulator> = codec::decode(encoded)?;
+        group.rows += rows;
+        for ((call, slot), added) in self.aggregates.each().zip(&accumulators) {
+            if let Some(accumulator) = group.accumulators.get_mut(slot) {
+                call.merge(accumulator, added);
+            }
+        }
+        Ok(())
+    }
+
     fn add_row(
         &self,
         key: &Value,
@@ -190,11 +212,10 @@ impl Groups {
     }
 
     fn row(&self, key: &Value, group: &Group) -> Row {
-        key.key_columns(self.keys)
-            .iter()
-            .cloned()
-            .chain(self.aggregates.results(&group.accumulators))
-            .collect()
+        let mut row = Vec::with_capacity(self.keys + self.aggregates.calls.len());
+        row.extend_from_slice(key.key_columns(self.keys));
+        row.extend(self.aggregates.results(&group.accumulators));
+        row.into()
     }
 }
 
@@ -214,6 +235,12 @@ impl Logic for Groups {
         let result = |group: &Option<Group>| group.as_ref().map(|group| self.row(key, group));
         let before = context.emits_at_once().then(|| result(&entry.content));
         let group = entry.content.get_or_insert_with(|| self.empty());
+        entry.due = context.due(context.time);
+        if self.gets_summaries
+            && let Some((rows, encoded)) = change.as_summary()
+        {
+            return self.add_summary(group, rows, encoded);
+        }
 
         // The group of an old row is empty only if it has expired.
         if let Some(old) = &change.before
@@ -233,7 +260,6 @@ impl Logic for Groups {
         }
 
         entry.content.take_if(|group| group.rows == 0 && self.keys > 0);
-        entry.due = context.due(context.time);
         if let Some(before) = before {
             context.emit(RowChange::new(before, result(&entry.content)));
         }

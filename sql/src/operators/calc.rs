@@ -6,7 +6,7 @@ use super::rejects::Rejects;
 use crate::calc::{BATCH_ROWS, Failure, Numbered, Program};
 use crate::row::view::RowView;
 use crate::row::zones::LocalZone;
-use crate::row::{RowChange, Value};
+use crate::row::{Row, RowChange, Value};
 use arrow::datatypes::Fields;
 use std::sync::Arc;
 use tidegate::operator::{Operator, Progress, RecordTap, Signal, SplitTracker, StateVisitor};
@@ -64,7 +64,7 @@ impl FineTimes {
 /// The filters and expressions between two steps, and what else the later step needs of its rows.
 #[derive(Clone)]
 pub struct Calc {
-    program: Arc<Program>,
+    pub program: Arc<Program>,
     is_identity: bool,
     only_chooses: bool,
     pub columns: Fields,
@@ -89,6 +89,8 @@ pub struct Calc {
     pub keeps_origins: bool,
     /// It feeds the left side of a join that [awaits its table](super::initial_content).
     pub begins_at_once: bool,
+    /// Its source may send [summaries](RowChange::summary), to which it has applied the program already.
+    pub gets_summaries: bool,
     has_watermark: bool,
     watermark: Timestamp,
     pub rejects: Rejects,
@@ -99,6 +101,7 @@ pub struct Calc {
     /// The changes whose rows are in `rows`. A row's number is twice its change's index, plus 1 for a new version.
     changes: Vec<(Timestamp, RowChange)>,
     rows: Vec<Numbered>,
+    spare: Row,
     splits: SplitTracker,
     /// The source's split of all gathered rows.
     split: usize,
@@ -128,6 +131,7 @@ impl Calc {
             is_of_source: false,
             keeps_origins: false,
             begins_at_once: false,
+            gets_summaries: false,
             has_watermark: false,
             watermark: Timestamp::MIN,
             rejects: Rejects::default(),
@@ -135,6 +139,7 @@ impl Calc {
             doubtful: None,
             changes: Vec::new(),
             rows: Vec::new(),
+            spare: Row::default(),
             splits: SplitTracker::default(),
             split: 0,
         }
@@ -221,7 +226,7 @@ impl Calc {
         failures.into_iter().flatten().try_for_each(|failure| self.rejects.add(failure, None))
     }
 
-    #[inline]
+    #[inline(always)]
     fn emit(
         &mut self,
         mut at: Timestamp,
@@ -241,7 +246,9 @@ impl Calc {
                 columns.iter().for_each(|column| row[*column].cut_to_millis());
             }
         }
-        self.check_required(&mut change)?;
+        if !self.required.is_empty() {
+            self.check_required(&mut change)?;
+        }
         self.rejects.log.accept(change.after.is_some().into());
         if self.changes_nothing(&change) {
             return Ok(());
@@ -252,8 +259,11 @@ impl Calc {
             let is_update = self.repeats == Repeats::Keep && change.after.is_some();
             change.before.take_if(|row| is_update && row.iter().any(Value::is_unknown));
 
-            let values = change.rows_mut().flat_map(|row| row.iter_mut());
-            values.filter(|value| value.is_unknown()).for_each(|value| *value = Value::Null);
+            for row in change.rows_mut() {
+                row.iter_mut()
+                    .filter(|value| value.is_unknown())
+                    .for_each(|value| *value = Value::Null);
+            }
         }
         if !self.keeps_origins {
             change.origin = None;
@@ -329,9 +339,17 @@ impl Operator<RowChange> for Calc {
             self.emit_gathered(out)?;
             return out.collect(at, change);
         }
+        if self.gets_summaries
+            && let Some((rows, _)) = change.as_summary()
+        {
+            self.rejects.log.accept(rows);
+            return out.collect(at, change);
+        }
         if self.only_chooses {
             if !self.is_identity {
-                change.rows_mut().for_each(|row| self.program.choose(row, |_| Value::Null));
+                change
+                    .rows_mut()
+                    .for_each(|row| self.program.choose(row, &mut self.spare, |_| Value::Null));
             }
             return self.emit(at, change, out);
         }

@@ -316,9 +316,13 @@ impl Planner<'_> {
                 Ok((Node::WindowAggregate(self.flow(input, wanted)?, window, aggregates), layout))
             }
             Grouping::Keys(timing) => {
-                let groups = Groups { aggregates, keys: keys.len() };
-                let step = self.step_of_groups(groups, timing, &input.traits, demand);
-                Ok((Node::Groups(self.flow(input, wanted)?, step), layout))
+                let groups = Groups::new(aggregates, keys.len());
+                let mut step = self.step_of_groups(groups, timing, &input.traits, demand);
+                let mut input = self.flow(input, wanted)?;
+                if timing == Timing::AtEnd {
+                    self.allow_summaries(&mut input, &mut step.logic);
+                }
+                Ok((Node::Groups(input, step), layout))
             }
         }
     }

@@ -103,7 +103,7 @@ impl Planner<'_> {
         let clause = self.clause_of(&step);
         let clause_after = self.clause_after(&step, &filters, &outputs);
         let (node, layout) = match *step {
-            Step::Scan(table, ids) => self.compile_scan(&table, &ids, &demand)?,
+            Step::Scan(table, ids) => self.compile_scan(&table, &ids, &filters, &demand)?,
             Step::Values(rows, ids) => (Node::Values(rows), ids),
             Step::Union(branches, ids) => self.compile_union(branches, &ids, &demand)?,
             Step::Windows(step) => self.compile_windows(step, &demand)?,

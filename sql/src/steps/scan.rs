@@ -5,12 +5,15 @@ use super::flow::{Compiled, Demand, position_or_push};
 use super::reader::Use;
 use super::{Lasting, Planner, Relation, Step, Traits};
 use crate::catalog::CatalogTable;
+use crate::operators::aggregate::Groups;
 use crate::operators::calc::EventTime;
-use crate::plan::{Node, Plan, Scan};
+use crate::operators::summaries::Summarizer;
+use crate::plan::{Flow, Node, Plan, Scan};
 use crate::problem::{PlanResult, refuse};
 use crate::row::zones;
 use crate::settings::REPEATED_CHANGES;
 use crate::settings::{Edition, PARTITION_FOLDERS};
+use crate::tables::columns::Pushdown;
 use datafusion_common::Column;
 use datafusion_expr::Expr;
 use std::sync::Arc;
@@ -28,6 +31,8 @@ pub struct Reading {
     readers_of_changes: Vec<String>,
     /// A join waits until the table has been read as far as it was there at the start.
     pub is_awaited: bool,
+    /// The work that it may do for its latest reader.
+    pushdown: Pushdown,
 }
 
 impl Planner<'_> {
@@ -90,6 +95,7 @@ impl Planner<'_> {
         &mut self,
         table: &Arc<CatalogTable>,
         ids: &[Id],
+        filters: &[Expr],
         demand: &Demand,
     ) -> PlanResult<Compiled> {
         self.check_versions(table, ids, demand)?;
@@ -104,6 +110,7 @@ impl Planner<'_> {
                 readers: 0,
                 readers_of_changes: Vec::new(),
                 is_awaited: false,
+                pushdown: Pushdown::default(),
             });
             self.readings.len() - 1
         });
@@ -121,7 +128,23 @@ impl Planner<'_> {
         for position in (0..ids.len()).filter(|position| demand.needed.contains(&ids[*position])) {
             position_or_push(&mut reading.columns, position);
         }
-        Ok((Node::Scan(index), reading.columns.iter().map(|position| ids[*position]).collect()))
+
+        let layout: Vec<_> = reading.columns.iter().map(|position| ids[*position]).collect();
+        self.readings[index].pushdown.may_match = self.may_match(filters, &layout).map(Arc::new);
+        Ok((Node::Scan(index), layout))
+    }
+
+    /// Lets a table sum up the rows that it would send straight to a `GROUP BY`.
+    pub(super) fn allow_summaries(&mut self, input: &mut Flow, groups: &mut Groups) {
+        if let Node::Scan(index) = *input.node
+            && !input.changes
+            && let Some(empty) = Summarizer::new(&input.calc, &groups.aggregates.calls)
+        {
+            self.readings[index].pushdown.summarizer =
+                Some(Arc::new(move || Box::new(empty.clone())));
+            input.calc.gets_summaries = true;
+            groups.gets_summaries = true;
+        }
     }
 
     /// Refuses a query that would not recognise the old rows of a table without a key.
@@ -165,7 +188,7 @@ impl Planner<'_> {
         let by_default = plan
             .inserts
             .iter()
-            .find(|(table, _)| !table.folder_columns().is_empty() && chosen.is_none());
+            .find(|(table, _)| !table.partitions().is_empty() && chosen.is_none());
         plan.has_partition_folders = chosen.unwrap_or(self.edition == Edition::Present);
         plan.differs_from_first_edition =
             by_default.is_some() || self.has_found_keys && self.settings.join_plan.is_none();
@@ -176,14 +199,24 @@ impl Planner<'_> {
     }
 
     fn source_of(&self, reading: &Reading) -> PlanResult<Scan> {
-        let Reading { table: source, ids, columns, readers, readers_of_changes, is_awaited } =
-            reading;
+        let Reading {
+            table: source,
+            ids,
+            columns,
+            readers,
+            readers_of_changes,
+            is_awaited,
+            pushdown,
+        } = reading;
         let mut parameters = StateParameters::default();
         if !readers_of_changes.is_empty() {
             parameters = parameters.fixed("next step", readers_of_changes.join("; ").trim_end());
         }
 
+        // Other readers need all rows, and so do watermarks.
+        let has_one_use = *readers == 1 && source.time.is_none();
         let mut scan = Scan {
+            pushdown: if has_one_use { pushdown.clone() } else { Pushdown::default() },
             table: source.table.clone(),
             columns: columns.clone(),
             calc: None,

@@ -1,6 +1,7 @@
 //! The connector `filesystem`: files, folders and patterns, here or in an object store.
 
 use super::avro_schema::ReadWith;
+use super::columns::{Scanned, TableColumns};
 use super::connector::{Abilities, Declaration, Listed, Reads, TableConnector, Writing};
 use super::declared::declare_options;
 use super::folders::FolderColumn;
@@ -317,10 +318,14 @@ impl TableConnector for Files {
                 choosing!(self, FileSource::avro::<TableRow>(path)).on_error(on_error),
             ),
             Kind::Parquet => {
-                let source =
-                    choosing!(self, FileSource::parquet::<TableRow>(path)).on_error(on_error);
+                let layout = layout(Matching::ByName);
+                let columns =
+                    TableColumns { layout, may_match: reading.pushdown.may_match.clone() };
+                let source = choosing!(self, FileSource::parquet::<Scanned>(path))
+                    .on_error(on_error)
+                    .read_columns(columns);
                 reading.with(
-                    layout(Matching::ByName),
+                    layout,
                     self.monitor_interval
                         .into_iter()
                         .fold(source, files::ParquetSource::poll_interval),

@@ -1,5 +1,6 @@
 //! Runs a connector's source with the columns of a table, and gives each row its origin.
 
+use super::columns::{Pushdown, Summarize};
 use super::folders::FolderColumn;
 use super::{Metadata, Rows, Table};
 use crate::problem::PlanResult;
@@ -45,6 +46,7 @@ pub struct Reading<'a> {
     pub parameters: StateParameters,
     /// The columns that rows get from the path of their file.
     pub folders: Vec<FolderColumn>,
+    pub pushdown: Pushdown,
 }
 
 /// The way in which the fields of a record find their columns.
@@ -71,6 +73,7 @@ impl<'a> Reading<'a> {
             is_awaited: false,
             parameters: StateParameters::default(),
             folders: Vec::new(),
+            pushdown: Pushdown::default(),
         }
     }
 
@@ -108,11 +111,7 @@ impl<'a> Reading<'a> {
         Layout::new(&fields, self.columns.len(), rules)
     }
 
-    pub(super) fn with<S: Source<Item: IntoChange>>(
-        &self,
-        layout: &'static Layout,
-        inner: S,
-    ) -> Rows {
+    pub(super) fn with<S: Source<Item: Record>>(&self, layout: &'static Layout, inner: S) -> Rows {
         let times =
             self.table.metadata.iter().filter(|metadata| metadata.content == Metadata::Time);
         let times = times
@@ -128,6 +127,7 @@ impl<'a> Reading<'a> {
             is_awaited: self.is_awaited,
             key: self.table.key_names().join(", "),
             parameters: self.parameters.clone(),
+            pushdown: self.pushdown.clone(),
         };
         self.env.source(&self.table.name, source).boxed()
     }
@@ -166,6 +166,20 @@ pub fn collect(
     let job = env.graph("table")?;
     LocalRunner::new(env.run_settings_mut().clone()).start(job)?.wait()?;
     Ok(rows.values())
+}
+
+/// A record of a connector, which stands for any number of rows.
+pub(super) trait Record {
+    fn emit(self, at: Timestamp, out: &mut Labelling<'_, impl Collector<RowChange>>) -> Result;
+}
+
+impl<T: IntoChange> Record for T {
+    #[inline]
+    fn emit(self, at: Timestamp, out: &mut Labelling<'_, impl Collector<RowChange>>) -> Result {
+        let mut change = self.into_change()?;
+        out.labels.add_to(&mut change, at)?;
+        out.out.collect(at, change)
+    }
 }
 
 /// A record of a connector that stands for a row.
@@ -228,6 +242,7 @@ struct TableSource<S> {
     /// The columns of the declared primary key.
     key: String,
     parameters: StateParameters,
+    pushdown: Pushdown,
 }
 
 /// Defines methods that call the same ones of `inner`, with the layout in force.
@@ -239,7 +254,7 @@ macro_rules! delegate {
     )*};
 }
 
-impl<S: Source<Item: IntoChange>> Source for TableSource<S> {
+impl<S: Source<Item: Record>> Source for TableSource<S> {
     type Item = RowChange;
     type Reader = TableReader<S::Reader>;
 
@@ -253,7 +268,10 @@ impl<S: Source<Item: IntoChange>> Source for TableSource<S> {
             input: Arc::default(),
         };
 
+        // The position in a checkpoint would be ahead of the rows that wait in summaries.
+        let summarizer = self.pushdown.summarizer.as_ref().filter(|_| !context.checkpointed());
         Ok(TableReader {
+            summarizer: summarizer.map(|create| create()),
             inner,
             layout: self.layout,
             stop: self.stop.clone(),
@@ -287,6 +305,7 @@ struct TableReader<R> {
     layout: &'static Layout,
     stop: Stop,
     labels: Labels,
+    summarizer: Option<Box<dyn Summarize>>,
     is_awaited: bool,
     key: String,
 }
@@ -305,7 +324,7 @@ impl<R> TableReader<R> {
     }
 }
 
-impl<R: SourceReader<Item: IntoChange>> SourceReader for TableReader<R> {
+impl<R: SourceReader<Item: Record>> SourceReader for TableReader<R> {
     type Item = RowChange;
 
     fn poll<C: Collector<RowChange>>(&mut self, budget: usize, out: &mut C) -> Result<Poll> {
@@ -313,8 +332,12 @@ impl<R: SourceReader<Item: IntoChange>> SourceReader for TableReader<R> {
             return Ok(Poll::End);
         }
 
-        let mut labelling = Labelling { labels: &mut self.labels, out };
+        let mut labelling =
+            Labelling { labels: &mut self.labels, summarizer: &mut self.summarizer, out };
         let polled = self.layout.during(|| self.inner.poll(budget, &mut labelling));
+        if let Ok(Poll::End) = polled {
+            labelling.end_summaries()?;
+        }
         let polled = polled.map_err(|error| self.with_declared_key(error))?;
 
         if self.is_awaited && self.inner.has_caught_up() {
@@ -358,6 +381,7 @@ struct Labels {
 }
 
 impl Labels {
+    #[inline]
     fn add_to(&mut self, change: &mut RowChange, at: Timestamp) -> Result {
         if let Some((input_number, position)) = self.origin.position() {
             if input_number != self.input_number {
@@ -386,16 +410,36 @@ impl Labels {
 }
 
 /// Turns records into rows with [`Labels`].
-struct Labelling<'a, C> {
+pub(super) struct Labelling<'a, C> {
     labels: &'a mut Labels,
+    pub summarizer: &'a mut Option<Box<dyn Summarize>>,
     out: &'a mut C,
 }
 
-impl<T: IntoChange, C: Collector<RowChange>> Collector<T> for Labelling<'_, C> {
+impl<C: Collector<RowChange>> Labelling<'_, C> {
+    /// Emits rows of a file, each with its distance from the present position.
+    pub fn emit_rows(&mut self, rows: impl Iterator<Item = (usize, Row)>) -> Result {
+        let (_, [first, _]) = self.labels.origin.position().unwrap_or_default();
+        for (distance, row) in rows {
+            self.labels.origin.set(first + distance as u64, 0);
+            RowChange::insert(row).emit(Timestamp::MIN, self)?;
+        }
+        Ok(())
+    }
+
+    /// Emits the summaries so far. Further rows pass one by one.
+    pub fn end_summaries(&mut self) -> Result {
+        let Some(summarizer) = self.summarizer.take() else { return Ok(()) };
+        summarizer
+            .into_summaries()
+            .try_for_each(|summary| self.out.collect(Timestamp::MIN, summary?))
+    }
+}
+
+impl<T: Record, C: Collector<RowChange>> Collector<T> for Labelling<'_, C> {
+    #[inline]
     fn collect(&mut self, at: Timestamp, record: T) -> Result {
-        let mut change = record.into_change()?;
-        self.labels.add_to(&mut change, at)?;
-        self.out.collect(at, change)
+        record.emit(at, self)
     }
 
     fn has_room(&self) -> bool {

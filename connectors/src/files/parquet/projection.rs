@@ -13,6 +13,8 @@ pub(super) struct Projection {
     /// The positions of the columns to read, and their meanings.
     pub columns: Vec<usize>,
     pub meaning: Meaning,
+    /// The fields of a struct, each with the position of its column among those.
+    pub fields: Vec<(usize, &'static str)>,
     /// The names and the values that folders add to each row.
     pub constants: Vec<(Tree<'static>, Tree<'static>)>,
 }
@@ -37,7 +39,7 @@ impl Projection {
         let mut constants = Vec::new();
         for (position, field) in wanted::<T>(&names) {
             match position.checked_sub(stored.len()) {
-                None => columns.push(position),
+                None => columns.push((position, field)),
                 Some(folder) => constants.push((
                     Tree::Text(names[position].clone().into()),
                     value_for::<T>(field, values[folder].as_deref()),
@@ -47,9 +49,16 @@ impl Projection {
 
         // Batches have their columns in the order of the file.
         columns.sort_unstable();
-        columns.dedup();
-        let meanings = columns.iter().map(|position| footer.meanings[*position].clone());
-        Projection { meaning: Meaning::Parts(meanings.collect()), columns, constants }
+        columns.dedup_by_key(|(position, _)| *position);
+        let meanings = columns.iter().map(|(position, _)| footer.meanings[*position].clone());
+        let fields =
+            columns.iter().enumerate().filter_map(|(nth, (_, field))| Some((nth, (*field)?)));
+        Projection {
+            meaning: Meaning::Parts(meanings.collect()),
+            fields: fields.collect(),
+            columns: columns.iter().map(|(position, _)| *position).collect(),
+            constants,
+        }
     }
 }
 

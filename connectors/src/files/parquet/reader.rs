@@ -1,7 +1,6 @@
 //! Turns the rows of one subtask into records, and keeps its position.
 
-use super::footer::Footer;
-use super::projection::Projection;
+use super::columns::{ColumnReader, Columns};
 use super::thread::{Event, Fetched, Thread};
 use crate::files::read_positions::{self, ReadPosition};
 use crate::files::source::listing::{Backlog, Listing, Names};
@@ -15,8 +14,8 @@ use crate::mapping::tree::Tree;
 use arrow_array::Array;
 use serde::de::DeserializeOwned;
 use std::collections::VecDeque;
-use std::marker::PhantomData;
-use std::path::Path;
+use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::error::{Error, Result};
@@ -49,20 +48,21 @@ pub struct ParquetReader<T> {
     total_bytes: u64,
     /// The result of the latest search that has found nothing new.
     caught_up: Option<splits::Backlog>,
-    record: PhantomData<T>,
+    column_reader: Option<Arc<dyn ColumnReader<T>>>,
 }
 
-impl<T: DeserializeOwned> ParquetReader<T> {
+impl<T: DeserializeOwned + 'static> ParquetReader<T> {
     pub(super) fn new(
         splits: Vec<Split>,
         listing: Option<Listing>,
         bad: BadRecords,
+        column_reader: Option<Arc<dyn ColumnReader<T>>>,
         context: &OpenContext<'_>,
     ) -> Result<Self> {
         let names = listing.as_ref().map(Listing::seen);
         let unread = splits.clone();
-        let project: fn(&Footer, &Path) -> Projection = Projection::of::<T>;
-        let read = move |outlet| Thread { project, outlet }.run(unread, listing);
+        let of_thread = column_reader.clone();
+        let read = move |outlet| Thread { column_reader: of_thread, outlet }.run(unread, listing);
         let events =
             ReaderThread::start("tidegate-parquet", MAX_QUEUED_EVENTS, context.waker(), read)?;
 
@@ -81,7 +81,7 @@ impl<T: DeserializeOwned> ParquetReader<T> {
             bad,
             tap: context.record_tap(),
             origin: context.origin(),
-            record: PhantomData,
+            column_reader,
         })
     }
 
@@ -119,10 +119,46 @@ impl<T: DeserializeOwned> ParquetReader<T> {
         out: &mut impl Collector<T>,
     ) -> Result<usize> {
         let end = fetched.rows.len().min(start.saturating_add(budget));
-        let mut emitted = 0;
-        for row in start..end {
+        let emitted = match self.read_columns(&fetched, start..end) {
+            Some(whole) => out.collect(Timestamp::MIN, whole).map(|()| end - start)?,
+            None => self.emit_each(&fetched, start..end, out)?,
+        };
+
+        self.splits[0].at = Some(ReadPosition {
+            offset: fetched.first + end as u64,
+            line: 0,
+            header: None,
+            form: Form::default(),
+        });
+        self.current = (end < fetched.rows.len()).then_some((fetched, end));
+        self.backlog.records += emitted as u64;
+        Ok(emitted)
+    }
+
+    /// Returns one record for some rows, with the origin of the first.
+    fn read_columns(&self, fetched: &Fetched, rows: Range<usize>) -> Option<T> {
+        let reader = self.column_reader.as_ref().filter(|_| !rows.is_empty())?;
+        let slice = fetched.rows.slice(rows.start, rows.len());
+        let whole = reader.read(&Columns::of(&slice, &fetched.projection))?;
+
+        for row in rows.clone().take_while(|_| self.tap.is_wanted()) {
             self.origin.set(fetched.first + row as u64 + 1, 0);
-            let tree = tree_of(&fetched, row);
+            self.tap.show(text_of(&tree_of(fetched, row)).as_bytes(), self.origin.describe());
+        }
+        self.origin.set(fetched.first + rows.start as u64 + 1, 0);
+        Some(whole)
+    }
+
+    fn emit_each(
+        &mut self,
+        fetched: &Fetched,
+        rows: Range<usize>,
+        out: &mut impl Collector<T>,
+    ) -> Result<usize> {
+        let mut emitted = 0;
+        for row in rows {
+            self.origin.set(fetched.first + row as u64 + 1, 0);
+            let tree = tree_of(fetched, row);
             match tree.read(true) {
                 Ok(record) => {
                     if self.tap.is_wanted() {
@@ -134,15 +170,6 @@ impl<T: DeserializeOwned> ParquetReader<T> {
                 Err(misfit) => self.reject(&tree, misfit)?,
             }
         }
-
-        self.splits[0].at = Some(ReadPosition {
-            offset: fetched.first + end as u64,
-            line: 0,
-            header: None,
-            form: Form::default(),
-        });
-        self.current = (end < fetched.rows.len()).then_some((fetched, end));
-        self.backlog.records += emitted as u64;
         Ok(emitted)
     }
 

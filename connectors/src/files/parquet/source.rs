@@ -1,5 +1,6 @@
 //! The source for Parquet files, and its options.
 
+use super::columns::ColumnReader;
 use super::folders::partitions_of;
 use super::opening::{pin_size, with_file};
 use super::reader::ParquetReader;
@@ -9,7 +10,7 @@ use crate::files::{FileSource, Paths, read_positions};
 use crate::kit::dead_letters::OnError;
 use arrow_schema::Fields;
 use serde::de::DeserializeOwned;
-use std::marker::PhantomData;
+use std::sync::Arc;
 use std::time::Duration;
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::checkpoint::{StateParameters, codec};
@@ -27,7 +28,7 @@ pub struct ParquetSource<T> {
     follow: Option<Duration>,
     on_error: OnError,
     is_in_all_regions: bool,
-    record: PhantomData<fn() -> T>,
+    column_reader: Option<Arc<dyn ColumnReader<T>>>,
 }
 
 /// The columns of a file, if it was sampled, and the names and values of its folders.
@@ -46,7 +47,7 @@ impl FileSource {
             follow: None,
             on_error: OnError::Fail,
             is_in_all_regions: false,
-            record: PhantomData,
+            column_reader: None,
         }
     }
 }
@@ -85,6 +86,13 @@ impl<T> ParquetSource<T> {
     /// See [`FileSource::trust_files`].
     pub fn trust_files(mut self, paths: impl Into<Paths>) -> Self {
         self.inputs.trusted.add(paths.into().0);
+        self
+    }
+
+    /// Offers the rows to `reader` as whole columns first.
+    #[doc(hidden)]
+    pub fn read_columns(mut self, reader: impl ColumnReader<T> + 'static) -> Self {
+        self.column_reader = Some(Arc::new(reader));
         self
     }
 
@@ -143,7 +151,8 @@ impl<T: DeserializeOwned + 'static> Source for ParquetSource<T> {
                 (None, read_positions::share_of(&self.inputs, context, || self.encoded_plan())?)
             }
         };
-        ParquetReader::new(splits, listing, self.on_error.open_in(context)?, context)
+        let bad = self.on_error.open_in(context)?;
+        ParquetReader::new(splits, listing, bad, self.column_reader.clone(), context)
     }
 
     fn bounded(&self) -> bool {

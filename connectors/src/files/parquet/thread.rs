@@ -1,6 +1,7 @@
 //! The thread that reads and decodes the row groups of one subtask.
 
 use super::chunks::Chunks;
+use super::columns::{ColumnReader, Columns};
 use super::footer::Footer;
 use super::opening::{is_finished, pin_size, with_file};
 use super::projection::Projection;
@@ -8,8 +9,9 @@ use crate::files::source::listing::Listing;
 use crate::files::source::plan::Split;
 use crate::kit::reader_thread::Outlet;
 use arrow_array::StructArray;
+use parquet::file::metadata::RowGroupMetaData;
 use parquet::file::reader::Length;
-use std::path::Path;
+use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use tidegate_engine::clock::Clock;
 use tidegate_engine::error::{Error, Result};
@@ -31,12 +33,12 @@ pub(super) enum Event {
     CaughtUp(Backlog),
 }
 
-pub(super) struct Thread {
-    pub project: fn(&Footer, &Path) -> Projection,
+pub(super) struct Thread<T> {
+    pub column_reader: Option<Arc<dyn ColumnReader<T>>>,
     pub outlet: Outlet<Event>,
 }
 
-impl Thread {
+impl<T: DeserializeOwned> Thread<T> {
     pub fn run(&self, mut splits: Vec<Split>, mut listing: Option<Listing>) -> Result {
         loop {
             for split in &splits {
@@ -60,8 +62,15 @@ impl Thread {
         }
     }
 
+    fn needs(&self, footer: &Footer, group: &RowGroupMetaData, projection: &Projection) -> bool {
+        self.column_reader.as_ref().is_none_or(|reader| {
+            let [least, greatest] = Columns::bounds(footer, group, projection);
+            reader.needs(&least, &greatest)
+        })
+    }
+
     fn read_row_groups(&self, split: &Split, footer: &Footer, chunks: &Chunks) -> Result {
-        let projection = Arc::new((self.project)(footer, &split.path));
+        let projection = Arc::new(Projection::of::<T>(footer, &split.path));
         let (begin, end) = split.range.unwrap_or((0, u64::MAX));
         let resumed = split.at.as_ref().map_or(0, |at| at.offset);
         let mut rows = 0..0_u64;
@@ -71,7 +80,10 @@ impl Thread {
             let start = group.columns().first().map_or(0, |column| column.byte_range().0);
             let start = start.min(chunks.len() - 1);
             let mut next = resumed.max(rows.start);
-            if !(begin..end).contains(&start) || next >= rows.end {
+            if !(begin..end).contains(&start)
+                || next >= rows.end
+                || !self.needs(footer, group, &projection)
+            {
                 continue;
             }
 

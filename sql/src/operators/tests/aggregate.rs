@@ -43,7 +43,7 @@ proptest! {
         calls[3].is_distinct = true;
 
         let aggregates = Aggregates { calls: calls.into(), slots: slots(4), parameters: StateParameters::default() };
-        check(Groups { aggregates, keys: 1 }, edits, totals);
+        check(Groups::new(aggregates, 1), edits, totals);
     }
 
     #[test]
@@ -83,7 +83,7 @@ fn a_group_that_expires_leaves_no_pages() {
     let calls = vec![call(Aggregate::Max, DataType::Int64)];
     let aggregates = Aggregates { calls, slots: slots(1), parameters: StateParameters::default() };
     let mut step =
-        Step::new(Groups { aggregates, keys: 1 }, Timing::AtOnce { time_to_live: Some(1000) });
+        Step::new(Groups::new(aggregates, 1), Timing::AtOnce { time_to_live: Some(1000) });
 
     for value in 0..20 {
         step.push(0, Value::Int(1), RowChange::insert(row(&[Some(1), Some(value)])));

@@ -16,7 +16,7 @@ fn sum_after_two_joins(seconds_to_live: Option<i64>) -> Stateful<Groups> {
     let calls = [call(Aggregate::Sum, DataType::Int64)].into();
     let aggregates = Aggregates { calls, slots: slots(1), parameters: StateParameters::default() };
     let timing = Timing::AtOnce { time_to_live: seconds_to_live.map(|seconds| seconds * 1000) };
-    Stateful::new(Groups { aggregates, keys: 1 }, timing, StateParameters::default()).outliving(2)
+    Stateful::new(Groups::new(aggregates, 1), timing, StateParameters::default()).outliving(2)
 }
 
 /// Returns `true` if a group of the first moment is still there at a later second. Its time to live is 10 seconds, and each of

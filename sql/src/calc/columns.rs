@@ -1,0 +1,43 @@
+//! Computes whole columns. After any failure, the caller must take the rows one by one, which finds the bad ones.
+
+use super::{Formula, Input, Output, Path, Program};
+use crate::row::arrays::to_array;
+use crate::row::batch::Batch;
+use arrow::array::{ArrayRef, AsArray};
+use arrow::datatypes::Fields;
+use tidegate_engine::error::catch;
+
+impl Program {
+    /// Returns the results of the rows that pass its filters. `results` has their types.
+    pub fn run_on_columns(&self, batch: &Batch, results: &Fields) -> Option<Batch> {
+        let mut batch = batch.clone();
+        for filter in &self.filters {
+            batch = batch.filter(filter.of_columns(&batch)?.as_boolean_opt()?)?;
+        }
+
+        let columns = self.outputs.iter().zip(results).map(|(output, result)| match output {
+            Output::Move(column) => Some(batch.columns[*column].clone()),
+            Output::Copy(path) => path.column_in(&batch),
+            Output::Constant(value) => Some(to_array(&vec![value; batch.rows], result.data_type())),
+            Output::Compute(formula) => formula.of_columns(&batch),
+        });
+        Some(Batch { rows: batch.rows, columns: columns.collect::<Option<_>>()? })
+    }
+}
+
+impl Formula {
+    pub fn of_columns(&self, batch: &Batch) -> Option<ArrayRef> {
+        let columns = self.inputs.iter().map(|input| match input {
+            Input::Column(path) => path.column_in(batch),
+            Input::Ambient(_) => None,
+        });
+        let columns = columns.collect::<Option<_>>()?;
+        catch(|| Ok(self.of_inputs(columns, batch.rows).ok())).ok()?
+    }
+}
+
+impl Path {
+    fn column_in(&self, batch: &Batch) -> Option<ArrayRef> {
+        self.fields.is_empty().then(|| batch.columns[self.column].clone())
+    }
+}
