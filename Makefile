@@ -248,9 +248,9 @@ bench-latency: setup ## Measure the latency of results in Kafka, of checkpoints 
 bench-flink: setup ## Compare with Apache Flink on this machine, and print the rows of the table in docs/benchmarks.md
 	@.ci/bench/flink
 
-bench-sql: sql-programs ## Compare the CPU time of five queries in NEXMARK=path with Flink's SQL
-	cargo build --release --package tidegate-sql --features tidegate/jemalloc
-	$(SQL_TESTS) python3 integration-tests/sql/nexmark.py $(call OUTSIDE,NEXMARK,nexmark/nexmark) --speed $(CARGO_TARGET_DIR)/release/tidegate-sql
+bench-sql: setup ## Compare the CPU time of the queries in NEXMARK=path with Flink's SQL; OPTIONS=--help lists the choices
+	cargo build --release --package tidegate-sql --package tidegate --features tidegate/jemalloc --bin tidegate-sql --example own_functions --example nexmark
+	TIDEGATE_PROGRAMS=$(CARGO_TARGET_DIR)/release python3 -B integration-tests/sql/nexmark.py $(call OUTSIDE,NEXMARK,nexmark/nexmark) --speed $(OPTIONS)
 	TIDEGATE_PROGRAMS=$(CARGO_TARGET_DIR)/release python3 -B integration-tests/sql/growth.py rolling
 
 bench-parquet: setup ## Compare a job that writes Parquet with Arrow's own writer

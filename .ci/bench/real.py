@@ -10,9 +10,10 @@ import tempfile
 from collections.abc import Iterator, Sequence
 from dataclasses import astuple, replace
 
-from real_engines import Case, Cost, DuckDb, Engine, Flink, Rust, measure
+from real_engines import Case, Cost, DuckDb, Engine, Flink, Rust, Sql, measure
+from real_sql import FILL_PARQUET, PARQUET_QUERIES
 
-PARTS = ["json", "avro", "wide", "files", "backlog", "latency"]
+PARTS = ["json", "avro", "sql", "wide", "files", "parquet", "backlog", "latency"]
 
 # Flink is warm when a round takes at least this share of the fastest one before.
 WARM = 0.97
@@ -26,12 +27,22 @@ def row(*cells: str) -> None:
     print(f"{job:<42}{engine:<11}" + "".join(f"{figure:>16}" for figure in figures), flush=True)
 
 
+def report(title: str, engines: Sequence[Engine], rounds: list[list[Cost]]) -> None:
+    medians = [Cost(*map(statistics.median, zip(*map(astuple, costs), strict=True))) for costs in rounds]
+    for engine, cost in zip(engines, medians, strict=True):
+        ratio = cost.cpu_seconds / medians[0].cpu_seconds
+        figures = [f"{figure:.2f}" for figure in (cost.cpu_seconds, ratio, cost.seconds)]
+        row(title, engine.name, *figures, f"{cost.peak_mb:.0f}")
+
+
 class Bench:
     def __init__(self, arguments: argparse.Namespace) -> None:
         self.arguments = arguments
         self.case = Case(arguments.broker, arguments.records)
         others = [Rust(os.path.basename(program), program) for program in arguments.also]
         self.builds = [Rust("Tidegate", arguments.program), *others]
+        others_in_sql = [Sql(os.path.basename(program), program) for program in arguments.also_sql]
+        self.builds_of_sql = [Sql("our SQL", arguments.sql), *others_in_sql]
 
     def step(self, name: str, case: Case) -> str:
         return measure([self.arguments.program, name, *case.options()])[1]
@@ -45,18 +56,19 @@ class Bench:
         return engine.run(case)
 
     @contextlib.contextmanager
-    def engines(self, case: Case) -> Iterator[list[Rust | Flink]]:
+    def engines(self, case: Case, in_sql: bool = False) -> Iterator[list[Rust | Flink]]:
         """Yields the engines for topics, with a Flink that has run this case until its time no longer falls."""
         if self.arguments.alone:
             yield [*self.builds]
             return
 
-        with contextlib.closing(Flink(self.arguments.classpath, self.arguments.flink_batch_size)) as flink:
+        with contextlib.closing(Flink(self.arguments.classpath, self.arguments.flink_batch_size, in_sql)) as flink:
             times: list[float] = []
             while len(times) < 2 or times[-1] < WARM * min(times[:-1]):
                 times.append(self.run(flink, case).cpu_seconds)
             print("Flink warmed up, CPU-seconds:", *(f"{time:.1f}" for time in times), file=sys.stderr)
-            yield [*self.builds, flink, Rust("bare loop", self.arguments.program, "bare")]
+            bare = [] if in_sql else [Rust("bare loop", self.arguments.program, "bare")]
+            yield [*self.builds, flink, *bare]
 
     def compare(self, title: str, case: Case, engines: Sequence[Engine]) -> None:
         rounds: list[list[Cost]] = [[] for _ in engines]
@@ -65,12 +77,7 @@ class Bench:
                 costs.append(self.run(engine, case))
                 if number == 0:
                     self.step("check", case)
-
-        medians = [Cost(*map(statistics.median, zip(*map(astuple, costs), strict=True))) for costs in rounds]
-        for engine, cost in zip(engines, medians, strict=True):
-            ratio = cost.cpu_seconds / medians[0].cpu_seconds
-            figures = [f"{figure:.2f}" for figure in (cost.cpu_seconds, ratio, cost.seconds)]
-            row(title, engine.name, *figures, f"{cost.peak_mb:.0f}")
+        report(title, engines, rounds)
 
     def topics(self, name: str) -> None:
         orders = replace(self.case, format=name)
@@ -81,6 +88,25 @@ class Bench:
                 for parallelism in self.arguments.parallelism:
                     title = f"{query}, {name}, parallelism {parallelism}"
                     self.compare(title, replace(case, parallelism=parallelism), engines)
+
+    def sql(self) -> None:
+        self.step("fill", self.case)
+        for query in ("totals", "forward"):
+            case = replace(self.case, query=query)
+            with self.engines(case, in_sql=True) as engines:
+                self.compare(f"{query}, json, in SQL", case, [*engines, *self.builds_of_sql])
+
+    def parquet(self) -> None:
+        engines: list[Sql | DuckDb] = [*self.builds_of_sql, DuckDb()]
+        with tempfile.TemporaryDirectory() as folder:
+            path = f"{folder}/orders.parquet"
+            DuckDb().execute(FILL_PARQUET.format(path))
+
+            for title, query in PARQUET_QUERIES.items():
+                rounds = [[engine.query(query.format(path)) for engine in engines] for _ in range(self.arguments.rounds)]
+                if len({tuple(sorted(answer.splitlines())) for _, answer in rounds[0]}) > 1:
+                    sys.exit(f"bench-real: the answers to {query} differ")
+                report(f"Parquet, {title}", engines, [[cost for cost, _ in runs] for runs in zip(*rounds, strict=True)])
 
     def wide(self) -> None:
         orders = replace(self.case, partitions=64)
@@ -134,9 +160,10 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--parallelism", type=int, nargs="+", default=[1, 2])
     parser.add_argument("--also", nargs="+", default=[], metavar="PROGRAM", help="other builds of real_jobs")
+    parser.add_argument("--also-sql", nargs="+", default=[], metavar="PROGRAM", help="other builds of tidegate-sql")
     parser.add_argument("--alone", action="store_true", help="leave out Flink and the bare loop")
     parser.add_argument("--flink-batch-size", type=int, default=16_384, help="batch.size of Flink's producer")
-    for name in ("--program", "--classpath", "--broker"):
+    for name in ("--program", "--sql", "--classpath", "--broker"):
         parser.add_argument(name, required=True, help=argparse.SUPPRESS)
 
     arguments = parser.parse_args()
@@ -154,14 +181,9 @@ def main() -> None:
     for name in ("json", "avro"):
         if name in arguments.only:
             bench.topics(name)
-    if "wide" in arguments.only:
-        bench.wide()
-    if "files" in arguments.only:
-        bench.files()
-    if "backlog" in arguments.only:
-        bench.backlog()
-    if "latency" in arguments.only:
-        bench.latency()
+    for part in (bench.sql, bench.wide, bench.files, bench.parquet, bench.backlog, bench.latency):
+        if part.__name__ in arguments.only:
+            part()
 
 
 if __name__ == "__main__":

@@ -10,6 +10,8 @@ import tempfile
 import time
 from collections.abc import Iterator
 
+import real_sql
+
 # Flink's own scripts open these packages, too.
 JAVA_OPENS = [f"--add-opens=java.base/java.{name}=ALL-UNNAMED" for name in ("lang", "util", "util.concurrent")]
 
@@ -24,6 +26,13 @@ totals = database.sql('''SELECT customer, order_time - order_time % 900000 AS wi
                          FROM orders GROUP BY ALL''')
 totals.write_csv(sys.argv[2] + "/totals.csv")
 print(time.process_time() - cpu, time.monotonic() - clock)
+"""
+
+DUCKDB_QUERY = """
+import duckdb, sys
+database = duckdb.connect(config={"threads": 1, "autoinstall_known_extensions": False})
+database.execute("SET enable_progress_bar = false")
+database.execute(sys.argv[1])
 """
 
 
@@ -51,6 +60,9 @@ class Case:
             if value is not False:
                 options += [name] if value is True else [name, str(value)]
         return options
+
+    def script(self) -> str:
+        return real_sql.between_topics(self.query, self.broker, self.input, self.output)
 
     @contextlib.contextmanager
     def job_options(self) -> Iterator[list[str]]:
@@ -103,6 +115,20 @@ class Rust:
                     process.kill()
 
 
+@dataclasses.dataclass
+class Sql:
+    name: str
+    program: str
+
+    def run(self, case: Case) -> Cost:
+        with case.job_options() as options:
+            of_engine = options[len(case.options()) :]
+            return measure([self.program, case.script(), f"--parallelism={case.parallelism}", *of_engine])[0]
+
+    def query(self, text: str) -> tuple[Cost, str]:
+        return measure([self.program, text, "--parallelism=1", "--format=csv", "--progress=off"])
+
+
 class DuckDb:
     name = "DuckDB"
 
@@ -111,13 +137,23 @@ class DuckDb:
         cpu_seconds, seconds = map(float, times.split())
         return Cost(cpu_seconds, seconds, cost.peak_mb)
 
+    def execute(self, statement: str) -> Cost:
+        """Counts the start of Python, too."""
+        return measure([sys.executable, "-c", DUCKDB_QUERY, statement])[0]
+
+    def query(self, text: str) -> tuple[Cost, str]:
+        with tempfile.TemporaryDirectory() as folder:
+            answer = pathlib.Path(folder, "answer.csv")
+            return self.execute(f"COPY ({text}) TO '{answer}'"), answer.read_text()
+
 
 class Flink:
     """One JVM, which runs job after job. Its heap is twice that of a TaskManager with Flink's default settings."""
 
-    name = "Flink"
+    def __init__(self, classpath: str, batch_size: int, uses_sql: bool) -> None:
+        self.name = "Flink SQL" if uses_sql else "Flink"
+        self.uses_sql = uses_sql
 
-    def __init__(self, classpath: str, batch_size: int) -> None:
         java = ["java", "-Xmx1g", *JAVA_OPENS, "-Dlog4j2.level=OFF", "-cp", classpath, "RealJobs"]
         self.process = subprocess.Popen(java, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         self.proc = pathlib.Path(f"/proc/{self.process.pid}")
@@ -134,7 +170,7 @@ class Flink:
         began = time.monotonic()
 
         with case.job_options() as options:
-            self.send(options)
+            self.send([*options, "--script", case.script()] if self.uses_sql else options)
             self.wait()
 
         peak_kb = (self.proc / "status").read_text().split("VmHWM:")[1].split()[0]
@@ -160,4 +196,4 @@ class Flink:
         return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
 
 
-Engine = Rust | DuckDb | Flink
+Engine = Rust | Sql | DuckDb | Flink

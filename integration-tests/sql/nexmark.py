@@ -4,6 +4,7 @@ import argparse
 import csv
 import re
 import resource
+import statistics
 import subprocess
 from collections import Counter
 from collections.abc import Callable
@@ -21,6 +22,13 @@ TABLES = {
     "expires TIMESTAMP(3), seller BIGINT, category BIGINT",
     "bid": f"auction BIGINT, bidder BIGINT, price BIGINT, channel STRING, url STRING, {TIME}",
 }
+
+# Flink can't run q6 either.
+QUERIES = sorted({*range(24)} - {6})
+SINK = r"(?s)(TABLE nexmark_q.*?)(PARTITIONED BY|WITH) \(.*?;"
+
+# The result of q23 has about as many rows as the others read, if it gets one event in so many.
+Q23_SHARE = 200
 
 # The settings with which NEXMark's own harness runs Flink. Updates of a group are then merged before they are emitted.
 MINI_BATCHES = """SET 'table.exec.mini-batch.enabled' = 'true'; SET 'table.exec.mini-batch.allow-latency' = '2 s';
@@ -53,10 +61,13 @@ def query(queries: Path, number: int) -> str:
     return text.replace("${FLINK_HOME}/data/side_input.txt", side_input)
 
 
+def program_for(number: int) -> str:
+    return str(PROGRAMS / "examples/own_functions") if number == 14 else SQL
+
+
 def rows_of(engine: Callable[[str], object], script: str) -> Rows:
     output = folder()
-    sink = r"(?s)(TABLE nexmark_q.*?)(PARTITIONED BY|WITH) \(.*?;"
-    engine(re.sub(sink, rf"\1 {files(output, 'debezium-json')}", script))
+    engine(re.sub(SINK, rf"\1 {files(output, 'debezium-json')}", script))
     return comparable(applied(output), script)
 
 
@@ -81,10 +92,10 @@ def rows_in_flink(flink: Flink, script: str) -> Rows:
 def compare_rows(queries: Path, flink: Flink) -> bool:
     declared = tables(5000, stretch=7000)
     are_equal = True
-    for number in sorted({*range(24)} - {6}):
+    for number in QUERIES:
         # In q23, a few persons have most bids and auctions, and so millions of pairs.
         script = (tables(300, stretch=1) if number == 23 else declared) + query(queries, number)
-        program = str(PROGRAMS / "examples/own_functions") if number == 14 else SQL
+        program = program_for(number)
 
         def at(parallelism: int, script: str, program: str = program) -> None:
             run(script, f"--parallelism={parallelism}", program=program)
@@ -102,35 +113,45 @@ def compare_rows(queries: Path, flink: Flink) -> bool:
     return are_equal
 
 
-def compare_speed(queries: Path, flink: Flink, program: str, events: int) -> None:
-    """Takes the best of three runs of each engine, in turns. Flink's time to plan and start a job is subtracted."""
-    declared = tables(events, stretch=100)
+def cpu_seconds(script: str, program: str) -> float:
+    before = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
+    run(script, "--parallelism=1", program=program)
+    return float(sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before)
+
+
+def compare_speed(queries: Path, flink: Flink, numbers: list[int], events: int, rounds: int) -> None:
+    """Takes the best run of each engine, in turns. Flink's time to plan and start a job is subtracted."""
+    usual = tables(events, stretch=100)
     nearly_empty = tables(100, stretch=100)
+    ratios = []
 
-    def ours(script: str) -> float:
-        before = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
-        run(script, "--parallelism=1", program=program)
-        return float(sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before)
+    for number in numbers:
+        text = re.sub(SINK, r"\1 WITH ('connector' = 'blackhole');", query(queries, number))
+        declared = tables(events // Q23_SHARE, stretch=100) if number == 23 else usual
+        # Mini-batches change nothing for a query without state.
+        settings = ["", MINI_BATCHES] if re.search("GROUP BY|JOIN|OVER", text) else [""]
+        peers = text if number == 12 else for_flink(text)
+        scripts = [nearly_empty + peers, *(setting + declared + peers for setting in settings)]
 
-    for number in (5, 7, 8, 12, 17):
-        text = query(queries, number)
-        scripts = [declared + text, MINI_BATCHES + declared + text, nearly_empty + text]
-        runs = [(ours(declared + text), *map(flink.run, scripts)) for _ in range(3)]
-        own, plain, batched, start = map(min, zip(*runs, strict=True))
-
-        theirs = f"Flink {plain - start:.2f}, with mini-batches {batched - start:.2f}"
-        print(f"q{number}: {own:.2f} CPU-s, {theirs}: {(min(plain, batched) - start) / own:.1f} times", flush=True)
+        runs = [(cpu_seconds(declared + text, program_for(number)), *map(flink.run, scripts)) for _ in range(rounds)]
+        own, start, *theirs = map(min, zip(*runs, strict=True))
+        ratios.append((min(theirs) - start) / own)
+        shown = ", with mini-batches ".join(f"{seconds - start:.2f}" for seconds in theirs)
+        print(f"q{number}: {own:.2f} CPU-s, Flink {shown}: {ratios[-1]:.1f} times", flush=True)
+    print(f"geometric mean: {statistics.geometric_mean(ratios):.1f} times; slowest: {min(ratios):.1f}")
 
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("checkout", type=Path, help="a copy of nexmark/nexmark")
-    parser.add_argument("--speed", metavar="PROGRAM", help="an optimised tidegate-sql")
+    parser.add_argument("--speed", action="store_true", help="needs optimised programs")
+    parser.add_argument("--only", type=int, nargs="+", default=QUERIES, help="the queries to time")
+    parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--events", type=int, default=2_000_000)
     arguments = parser.parse_args()
 
     found = arguments.checkout / "nexmark-flink/src/main/resources/queries"
     if arguments.speed:
-        compare_speed(found, Flink(), arguments.speed, arguments.events)
+        compare_speed(found, Flink(), arguments.only, arguments.events, arguments.rounds)
     elif not compare_rows(found, Flink()):
         raise SystemExit(1)

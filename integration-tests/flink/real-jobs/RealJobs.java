@@ -20,6 +20,7 @@ import org.apache.flink.streaming.api.environment.StreamExecutionEnvironment;
 import org.apache.flink.streaming.api.functions.windowing.WindowFunction;
 import org.apache.flink.streaming.api.windowing.assigners.TumblingEventTimeWindows;
 import org.apache.flink.streaming.api.windowing.windows.TimeWindow;
+import org.apache.flink.table.api.bridge.java.StreamTableEnvironment;
 import org.apache.flink.util.Collector;
 import org.apache.flink.util.ParameterTool;
 
@@ -36,7 +37,9 @@ public class RealJobs {
         while (lines.hasNextLine()) {
             var options = ParameterTool.fromArgs(lines.nextLine().split("\t"));
             var jobs = new RealJobs(options);
-            if (options.get("query").equals("totals")) {
+            if (options.has("script")) {
+                jobs.defineScript();
+            } else if (options.get("query").equals("totals")) {
                 jobs.defineTotals();
             } else {
                 jobs.defineForward();
@@ -68,6 +71,19 @@ public class RealJobs {
 
         this.options = options;
         this.env = StreamExecutionEnvironment.createLocalEnvironment(config);
+    }
+
+    void defineScript() {
+        var tables = StreamTableEnvironment.create(env);
+        tables.getConfig().set("table.local-time-zone", "UTC");
+
+        for (var statement : options.get("script").split(";")) {
+            if (statement.strip().startsWith("INSERT")) {
+                tables.createStatementSet().addInsertSql(statement).attachAsDataStream();
+            } else {
+                tables.executeSql(statement);
+            }
+        }
     }
 
     void defineTotals() throws IOException {
