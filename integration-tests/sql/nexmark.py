@@ -27,8 +27,8 @@ TABLES = {
 QUERIES = sorted({*range(24)} - {6})
 SINK = r"(?s)(TABLE nexmark_q.*?)(PARTITIONED BY|WITH) \(.*?;"
 
-# The result of q23 has about as many rows as the others read, if it gets one event in so many.
-Q23_SHARE = 200
+# From so many events, q23 makes 1.6 million rows.
+Q23_EVENTS = 10_000
 
 # The settings with which NEXMark's own harness runs Flink. Updates of a group are then merged before they are emitted.
 MINI_BATCHES = """SET 'table.exec.mini-batch.enabled' = 'true'; SET 'table.exec.mini-batch.allow-latency' = '2 s';
@@ -127,7 +127,7 @@ def compare_speed(queries: Path, flink: Flink, numbers: list[int], events: int, 
 
     for number in numbers:
         text = re.sub(SINK, r"\1 WITH ('connector' = 'blackhole');", query(queries, number))
-        declared = tables(events // Q23_SHARE, stretch=100) if number == 23 else usual
+        declared = tables(Q23_EVENTS, stretch=100) if number == 23 else usual
         # Mini-batches change nothing for a query without state.
         settings = ["", MINI_BATCHES] if re.search("GROUP BY|JOIN|OVER", text) else [""]
         peers = text if number == 12 else for_flink(text)
