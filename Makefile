@@ -3,7 +3,7 @@
 # Builds with all features go to a cache outside the checkout, so that a fresh clone need not compile RocksDB again.
 # `make demo` and `cargo` by hand share ./target instead. A CARGO_TARGET_DIR of your own wins everywhere.
 CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)
-ALL_FEATURES := install install-sql sql-programs test-sql chaos-sql sql-suites sql-scripts sql-runs bench-sql manual pictures check test test-slow doc-examples sim valgrind chaos chaos-jobs chaos-kafka chaos-cluster chaos-life chaos-lakes chaos-formats chaos-changes lake-upkeep demo-changes bench-changes demo-lake parquet-files bench-parquet backlog failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-real bench-latency bench-flink bench-workers worker-memory growth growth-keys growth-cluster handover-gap autoscale lint docs format clippy page test-long house-rules deny advisories package semver upgrade-test dist dist-check dist-test
+ALL_FEATURES := install install-sql sql-programs test-sql chaos-sql sql-suites sql-scripts sql-runs bench-sql manual pictures check test test-slow doc-examples sim valgrind chaos chaos-jobs chaos-kafka chaos-brokers chaos-cluster chaos-life chaos-lakes chaos-formats chaos-changes lake-upkeep demo-changes bench-changes demo-lake parquet-files bench-parquet backlog failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-real bench-latency bench-flink bench-workers worker-memory growth growth-keys growth-cluster handover-gap autoscale lint docs format clippy page test-long house-rules deny advisories package semver upgrade-test dist dist-check dist-test
 $(ALL_FEATURES): export CARGO_TARGET_DIR := $(or $(CARGO_TARGET_DIR),$(CACHE)/tidegate/target)
 
 # RocksDB is linked as its project has compiled it, where that can be had; otherwise cargo compiles it.
@@ -188,6 +188,9 @@ chaos-jobs: setup ## Run JOBS=n random jobs at several speeds and with a crash, 
 
 chaos-kafka: setup ## Kill a Kafka-to-Kafka job KILLS=n times and its broker BROKER_KILLS=n times (WORKERS=n processes)
 	@KILLS='$(KILLS)' SEED='$(SEED)' WORKERS='$(WORKERS)' BROKER_KILLS='$(BROKER_KILLS)' .ci/chaos-kafka
+
+chaos-brokers: sql-programs ## Check exactly-once output through restarts, moves, quotas and late commits on three brokers of Kafka 3.9 and 4 (TEST=name)
+	@$(SQL_TESTS) $(SQL_PYTHON) -m unittest discover -v -s integration-tests/sql -p chaos_brokers.py $(if $(TEST),-k '$(TEST)')
 
 chaos-cluster: setup ## Kill, stop and disconnect random processes of a cluster for MINUTES=n, and check the results of its jobs
 	@TIDEGATE_CHAOS_MINUTES='$(or $(MINUTES),1)' TIDEGATE_CHAOS_SEED='$(SEED)' .ci/cluster random_processes chaos-cluster flights
