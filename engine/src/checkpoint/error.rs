@@ -22,7 +22,7 @@ pub enum CheckpointError {
     /// The file does not exist.
     #[error(
         "checkpoint storage: {path} is missing; was it deleted or moved by hand? \
-         If the checkpoint can't be brought back whole, name an older one with --restore PATH"
+         If the checkpoint can't be brought back whole, name an older one with --restore PATH{}", shared_log(.path)
     )]
     Missing {
         /// The file.
@@ -40,7 +40,7 @@ pub enum CheckpointError {
     /// The content of the file is not what was written.
     #[error(
         "{path} is damaged ({section}): {reason}; bring the file back from a copy, \
-         or name an older checkpoint with --restore PATH"
+         or name an older checkpoint with --restore PATH{}", shared_log(.path)
     )]
     Damaged {
         /// The file.
@@ -151,6 +151,14 @@ fn written_by(writer: &str) -> String {
     }
 }
 
+fn shared_log(path: &str) -> &'static str {
+    if path.ends_with(super::log::SUFFIX) {
+        ". Older checkpoints may share this log, so check them with `tidegate checkpoint verify`"
+    } else {
+        ""
+    }
+}
+
 pub(super) fn older(others: &[String], cause: &CheckpointError) -> String {
     let is_of_log = matches!(
         cause,
@@ -160,8 +168,7 @@ pub(super) fn older(others: &[String], cause: &CheckpointError) -> String {
     match others.first() {
         None => "No older one was found".to_owned(),
         Some(next) if is_of_log => format!(
-            "Older checkpoints may share this log, so run `tidegate checkpoint verify {next}` first, or resume from a \
-             savepoint; either repeats or loses output"
+            "The next one is {next}; resuming from it or from a savepoint repeats or loses output"
         ),
         Some(next) => format!(
             "Starting from an older one repeats or loses output, so you must choose it yourself: \

@@ -181,7 +181,8 @@ fn any_damage_is_an_error_that_names_the_file() {
         let intact = job.storage.read(&path, u64::MAX).unwrap();
         let assert_named = || {
             for read in [job.restore(3, false), job.export()] {
-                assert!(read.unwrap_err().to_string().contains(&path));
+                let error = read.unwrap_err().to_string();
+                assert!(error.contains(&path) && error.contains("may share this log"), "{error}");
             }
             assert!(latest_with(&*job.storage, &load_verified).is_err());
             job.storage.damage(&path, |bytes| bytes.clone_from(&intact));
