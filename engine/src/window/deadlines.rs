@@ -12,6 +12,10 @@ use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 use std::collections::binary_heap::PeekMut;
 
+/// A heap of this size waits for memory at each level. It is sorted once one in `BURST_SHARE` of its entries was due in a row.
+const MANY_ENTRIES: usize = if cfg!(test) { 3 } else { 1 << 15 };
+const BURST_SHARE: usize = 16;
+
 /// Key with the time at which the operator must check it.
 #[derive(Clone)]
 pub(super) struct Deadline<K> {
@@ -45,13 +49,22 @@ impl<K> PartialOrd for Deadline<K> {
 /// Deadlines in the order of time.
 pub(super) struct DeadlineQueue<K> {
     heap: BinaryHeap<Deadline<K>>,
+    /// Further entries, the earliest last. Each passes through the heap when it is the first.
+    sorted: Vec<Deadline<K>>,
+    /// The number of entries that were due in a row.
+    burst: usize,
     /// Entries in the backing store; used if they may exceed memory.
     spilled: SpilledDeadlines<K>,
 }
 
 impl<K> Default for DeadlineQueue<K> {
     fn default() -> Self {
-        DeadlineQueue { heap: BinaryHeap::new(), spilled: SpilledDeadlines::default() }
+        DeadlineQueue {
+            heap: BinaryHeap::new(),
+            sorted: Vec::new(),
+            burst: 0,
+            spilled: SpilledDeadlines::default(),
+        }
     }
 }
 
@@ -65,7 +78,7 @@ impl<K: Key> DeadlineQueue<K> {
     }
 
     pub fn next(&self) -> Option<i64> {
-        match self.heap.peek() {
+        match self.heap.peek().max(self.sorted.last()) {
             Some(due) => Some(due.at),
             None => self.spilled.next(),
         }
@@ -74,7 +87,29 @@ impl<K: Key> DeadlineQueue<K> {
     /// Returns the first entry in memory if its time is at most `now`. The caller moves or removes
     /// it.
     pub fn first_until(&mut self, now: i64) -> Option<PeekMut<'_, Deadline<K>>> {
-        self.heap.peek_mut().filter(|due| due.at <= now)
+        let is_burst = (MANY_ENTRIES..BURST_SHARE * self.burst).contains(&self.heap.len());
+        if is_burst || !self.sorted.is_empty() {
+            self.take_from_sorted();
+        }
+
+        let first = self.heap.peek_mut().filter(|due| due.at <= now);
+        self.burst = if first.is_some() { self.burst + 1 } else { 0 };
+        first
+    }
+
+    /// Makes sure that the heap has the earliest entry.
+    #[inline(never)]
+    fn take_from_sorted(&mut self) {
+        if self.sorted.is_empty() {
+            self.sorted = std::mem::take(&mut self.heap).into_vec();
+            self.sorted.sort_unstable();
+        }
+        if let Some(first) = self.sorted.pop_if(|first| Some(&*first) > self.heap.peek()) {
+            self.heap.push(first);
+        }
+        if self.sorted.len() < self.sorted.capacity() / 4 {
+            self.sorted.shrink_to_fit();
+        }
     }
 
     /// Returns `true` if entries go to the backing store. Then none are in memory.
@@ -90,7 +125,7 @@ impl<K: Key> DeadlineQueue<K> {
 
     /// Returns the number of entries in memory.
     pub fn len(&self) -> usize {
-        self.heap.len()
+        self.heap.len() + self.sorted.len()
     }
 
     /// Replaces all entries in memory.
@@ -100,6 +135,7 @@ impl<K: Key> DeadlineQueue<K> {
         all.clear();
         all.extend(entries);
         self.heap = all.into();
+        self.sorted = Vec::new();
     }
 
     /// Enforces the memory limit.
@@ -113,7 +149,7 @@ impl<K: Key> DeadlineQueue<K> {
 
         // The backing store is open now, so the entries in memory move there.
         if visitor.spills() {
-            for due in self.heap.drain() {
+            for due in self.heap.drain().chain(self.sorted.drain(..)) {
                 self.spilled.push(due.at, due.hash, &due.key)?;
             }
         }
