@@ -18,9 +18,9 @@ mod system_heap;
 pub use huge_pages::HugePages;
 pub use manager::{DEFAULT_MAX_MEMORY, MemoryManager, MemoryStats};
 pub use pool::{NetworkBuffer, NetworkBufferPool, NetworkBufferStats};
+pub(crate) use prefetch::{find_block, prefetch, prefetch_blocks, search_uncached};
 #[doc(hidden)]
-pub use prefetch::prefetch_start;
-pub(crate) use prefetch::{prefetch, search_uncached};
+pub use prefetch::{prefetch_ahead, prefetch_start};
 pub use segment::{SEGMENT_ALIGNMENT, Segment};
 pub use system_heap::trim_system_heap;
 

@@ -239,6 +239,11 @@ where
         }
     }
 
+    #[inline(always)]
+    fn ignores(&self, value: &In) -> bool {
+        self.op.ignores(value)
+    }
+
     fn has_room(&self) -> bool {
         self.room()
     }

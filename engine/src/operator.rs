@@ -105,6 +105,13 @@ pub trait Operator<In>: Sized + 'static {
         Ok(())
     }
 
+    /// Returns `true` if this record would have no effect at all. A fork then need not copy it.
+    #[doc(hidden)]
+    #[inline(always)]
+    fn ignores(&self, _value: &In) -> bool {
+        false
+    }
+
     /// Ends a turn. A watermark generator returns its new watermark here.
     fn turn(&mut self, _now: Timestamp) -> Option<Signal> {
         None

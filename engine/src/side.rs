@@ -114,6 +114,22 @@ impl<S> SideBuffer<S> {
 pub trait Branch<T>: Stage {
     /// Processes all `records`, in order.
     fn collect_batch(&mut self, records: &mut Vec<(Timestamp, T)>) -> Result;
+
+    /// Appends copies of the records that it doesn't ignore.
+    fn copy_needed(
+        &self,
+        records: &[(Timestamp, T)],
+        copy: fn(&T) -> T,
+        into: &mut Vec<(Timestamp, T)>,
+    ) {
+        let needed = records.iter().filter(|(_, value)| !self.ignores(value));
+        into.extend(needed.map(|(at, value)| (*at, copy(value))));
+    }
+
+    /// Returns `true` if its first stage would certainly drop a record.
+    fn ignores(&self, _value: &T) -> bool {
+        false
+    }
 }
 
 /// Turns a chain into a [`Branch`].
@@ -125,6 +141,11 @@ impl<T, D: Collector<T> + Stage> Branch<T> for BranchHead<D> {
             self.0.collect(at, value)?;
         }
         Ok(())
+    }
+
+    #[inline]
+    fn ignores(&self, value: &T) -> bool {
+        self.0.ignores(value)
     }
 }
 
@@ -141,7 +162,7 @@ impl<D: Stage> Stage for BranchHead<D> {
 /// Number of records that a fork buffers before it calls its branches.
 const FORK_BUFFER_RECORDS: usize = 256;
 
-/// The end of a chain that continues in several branches. Each receives every record.
+/// The end of a chain that continues in several branches. Each receives every record that it doesn't ignore.
 pub struct Fork<T> {
     gathered: Vec<(Timestamp, T)>,
     /// The split of all gathered records.
@@ -153,7 +174,7 @@ pub struct Fork<T> {
 }
 
 impl<T> Fork<T> {
-    /// Creates a fork into `branches`; `copy` clones a record for all but the last.
+    /// Creates a fork into `branches`; `copy` clones a record for all but one of them.
     pub fn new(branches: Vec<Box<dyn Branch<T>>>, copy: fn(&T) -> T) -> Self {
         Fork {
             gathered: Vec::with_capacity(FORK_BUFFER_RECORDS),
@@ -170,8 +191,17 @@ impl<T> Fork<T> {
     }
 
     fn flush(&mut self) -> Result {
-        if self.gathered.is_empty() {
-            return Ok(());
+        let Some((_, sample)) = self.gathered.last() else { return Ok(()) };
+
+        // The records themselves go to the branch that seems to need more of them.
+        if let [first, second] = &mut self.branches[..]
+            && second.ignores(sample)
+        {
+            second.copy_needed(&self.gathered, self.copy, &mut self.copies);
+            return self.current_split.replay(self.split, || {
+                first.collect_batch(&mut self.gathered)?;
+                second.collect_batch(&mut self.copies)
+            });
         }
 
         let last = self.branches.len().saturating_sub(1);
@@ -179,8 +209,7 @@ impl<T> Fork<T> {
             let batch = if index == last {
                 &mut self.gathered
             } else {
-                let copy = self.copy;
-                self.copies.extend(self.gathered.iter().map(|(at, value)| (*at, copy(value))));
+                branch.copy_needed(&self.gathered, self.copy, &mut self.copies);
                 &mut self.copies
             };
             self.current_split.replay(self.split, || branch.collect_batch(batch))?;

@@ -37,6 +37,13 @@ pub trait Collector<T> {
         true
     }
 
+    /// Returns `true` if this record would have no effect at all.
+    #[doc(hidden)]
+    #[inline(always)]
+    fn ignores(&self, _value: &T) -> bool {
+        false
+    }
+
     /// Emits a signal after the records collected so far, for operators that generate watermarks.
     fn signal(&mut self, signal: Signal) -> Result;
 }

@@ -25,6 +25,8 @@ QUERIES = [
     f"SELECT k, {TOTALS} FROM a GROUP BY k HAVING sum(v) % 2 = 0",
     f"SELECT s % 3, count(*), max(s), count(DISTINCT s) FROM {SUMS} GROUP BY s % 3",
     "SELECT count(*), sum(v) FROM a WHERE v > 99",
+    "SELECT id FROM a WHERE v = 3 UNION ALL SELECT k FROM a UNION ALL SELECT v FROM a WHERE k = 2",
+    "SELECT id FROM a WHERE v = 3 UNION ALL SELECT v FROM a WHERE k = 2",
     "SELECT v, count(*) FROM a GROUP BY k, k, v",
     *(f"SELECT k, {BOUNDS}, {TOTALS} FROM {rows} GROUP BY k, {BOUNDS}" for rows in ("ta", "hops", "steps", "visits")),
     "SELECT id, window_end FROM hops UNION ALL SELECT id, window_end FROM steps",

@@ -64,6 +64,8 @@ pub struct Formula {
     schema: SchemaRef,
     /// The expression as a user would write it.
     text: String,
+    /// Its two sides, if it is a filter like `kind = 'bid'`.
+    equality: Option<(Path, Value)>,
 }
 
 /// A row, with a number by which the caller finds its place again.
@@ -106,21 +108,38 @@ impl Program {
         self.sums.is_empty() && self.filters.is_empty() && !computes
     }
 
+    /// Returns `true` if one look at a row shows that it doesn't pass the filters.
+    #[inline]
+    pub fn rules_out(&self, row: &[Value]) -> bool {
+        // Any other filter may fail, and its failures are weighed against all rows.
+        let ([Formula { equality: Some((path, wanted)), .. }], []) =
+            (&self.filters[..], &self.sums[..])
+        else {
+            return false;
+        };
+        match (path.read(row), wanted) {
+            (Value::Int(found), Value::Int(wanted)) => found != wanted,
+            (Value::Text(found), Value::Text(wanted)) => found != wanted,
+            _ => false,
+        }
+    }
+
     /// Replaces a row with its result. `computed` returns the value of the formula for an output. The old row becomes the
     /// `spare` one, whose memory serves the next result if it has the same width.
     #[inline]
     pub fn choose(&self, row: &mut Row, spare: &mut Row, mut computed: impl FnMut(usize) -> Value) {
-        let values = self.outputs.iter().enumerate().map(|(index, output)| match output {
-            Output::Move(column) => std::mem::take(&mut row[*column]),
-            Output::Copy(path) => path.read(row).clone(),
-            Output::Constant(value) => value.clone(),
-            Output::Compute(_) => computed(index),
-        });
+        if spare.len() != self.outputs.len() {
+            *spare = self.outputs.iter().map(|_| Value::Null).collect();
+        }
 
-        if spare.len() == self.outputs.len() {
-            spare.iter_mut().zip(values).for_each(|(place, value)| *place = value);
-        } else {
-            *spare = values.collect();
+        for (index, (place, output)) in spare.iter_mut().zip(&self.outputs).enumerate() {
+            match output {
+                // No later output reads the stale value that this leaves in the row.
+                Output::Move(column) => std::mem::swap(place, &mut row[*column]),
+                Output::Copy(path) => *place = path.read(row).clone(),
+                Output::Constant(value) => *place = value.clone(),
+                Output::Compute(_) => *place = computed(index),
+            }
         }
         std::mem::swap(row, spare);
     }

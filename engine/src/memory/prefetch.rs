@@ -1,18 +1,29 @@
 //! Loads memory into the processor's cache before it is needed.
 
+use std::ops::Range;
+
 /// The size of a line of the cache.
 const LINE_BYTES: usize = 64;
 
 /// More would take longer than the misses that it saves.
 const MAX_BYTES: usize = 4096;
 
+/// The items of a sorted slice for which a search first loads only the last.
+const BLOCK_ITEMS: usize = 8;
+
 /// Asks for all of a short slice at once. A binary search would wait for one line after the other.
 #[inline]
 pub(crate) fn prefetch<T>(items: &[T]) {
     let bytes = size_of_val(items);
     if bytes <= MAX_BYTES {
-        let start = items.as_ptr().cast::<i8>();
-        (0..bytes).step_by(LINE_BYTES).for_each(|offset| prefetch_line(start.wrapping_add(offset)));
+        prefetch_lines(items.as_ptr().cast(), bytes);
+    }
+}
+
+#[inline(always)]
+fn prefetch_lines(start: *const i8, bytes: usize) {
+    for line in 0..bytes.div_ceil(LINE_BYTES) {
+        prefetch_line(start.wrapping_add(line * LINE_BYTES));
     }
 }
 
@@ -20,15 +31,34 @@ pub(crate) fn prefetch<T>(items: &[T]) {
 /// and then those between two of them. That takes two waits, and a quarter of the lines.
 #[inline]
 pub(crate) fn search_uncached<T>(items: &[T], is_before: impl Fn(&T) -> bool) -> usize {
-    const BLOCK: usize = 8;
+    prefetch_blocks(items);
+    let block = find_block(items, &is_before);
+    prefetch(&items[block.clone()]);
+    block.start + items[block].partition_point(is_before)
+}
 
-    let (blocks, _) = items.as_chunks::<BLOCK>();
+/// Asks for the items that [`find_block`] compares.
+#[inline]
+pub(crate) fn prefetch_blocks<T>(items: &[T]) {
+    let (blocks, _) = items.as_chunks::<BLOCK_ITEMS>();
     blocks.iter().for_each(|[.., last]| prefetch(std::slice::from_ref(last)));
-    let start = BLOCK * blocks.partition_point(|[.., last]| is_before(last));
+}
 
-    let block = &items[start..items.len().min(start + BLOCK - 1)];
-    prefetch(block);
-    start + block.partition_point(is_before)
+/// Returns the indexes of the few items that a search must still compare.
+#[inline]
+pub(crate) fn find_block<T>(items: &[T], is_before: impl Fn(&T) -> bool) -> Range<usize> {
+    let (blocks, _) = items.as_chunks::<BLOCK_ITEMS>();
+    let start = BLOCK_ITEMS * blocks.partition_point(|[.., last]| is_before(last));
+    start..items.len().min(start + BLOCK_ITEMS - 1)
+}
+
+/// Asks for a later piece of the large buffer in which this record lies. The processor would not do so by itself, as too much
+/// happens between two records.
+#[inline]
+pub fn prefetch_ahead(record: &[u8]) {
+    const DISTANCE: usize = 2048;
+
+    prefetch_lines(record.as_ptr().wrapping_add(DISTANCE).cast(), record.len().min(DISTANCE));
 }
 
 /// Asks for the first 64 bytes at an address, which may be in two lines.

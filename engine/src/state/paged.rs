@@ -14,6 +14,7 @@ mod map;
 mod page;
 mod queue;
 mod repair;
+mod routes;
 #[cfg(test)]
 mod tests;
 mod timeline;
@@ -26,6 +27,7 @@ pub use list::{ListOrder, MAX_SCANNED_ITEMS, PagedList, Place, TailIndex};
 pub use map::{Edit, PagedMap};
 pub(super) use page::{Page, PageId};
 pub(crate) use queue::{ByArrival, QUEUE_LIMITS, Queue, QueuePages};
+pub use routes::Search;
 pub use timeline::{ByTime, Timeline, TimelinePages, TimelineTail};
 pub(crate) use tree::{LIMITS, owner_of_tails};
 pub use tree::{Limits, Pages, Tree, owner_of};

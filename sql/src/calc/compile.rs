@@ -6,10 +6,10 @@ use crate::functions::markers::{END_OF_KEYS, WINDOW_BOUNDS};
 use crate::functions::typed::Typed;
 use crate::functions::{Functions, operators};
 use crate::problem::{PlanResult, Position, refuse};
-use crate::row::types;
+use crate::row::{Value, types};
 use arrow::datatypes::{DataType, Field, Schema};
 use datafusion_common::{Column, ScalarValue};
-use datafusion_expr::{Between, Case, Expr, Operator};
+use datafusion_expr::{Between, BinaryExpr, Case, Expr, Operator};
 use std::sync::Arc;
 
 /// Returns the place of a column in the rows, and its type.
@@ -31,7 +31,22 @@ impl<'a> Compiler<'a> {
     pub fn filter(mut self, expr: &Expr, text: String) -> PlanResult<Formula> {
         let condition = operators::condition(self.compile(expr)?)
             .map_err(|problem| problem.at(position_of(expr)))?;
-        Ok(self.into_formula(condition, text))
+        let equality = self.equality(expr);
+        Ok(Formula { equality, ..self.into_formula(condition, text) })
+    }
+
+    /// Recognises a column that must equal an integer or a text, without a conversion.
+    fn equality(&self, expr: &Expr) -> Option<(Path, Value)> {
+        let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = expr else {
+            return None;
+        };
+        let (path, data_type) = self.path(left)?;
+        let wanted = Typed::literal(right.as_literal()?);
+
+        let types = [&data_type, &wanted.data_type];
+        let is_plain =
+            types.into_iter().all(DataType::is_signed_integer) || types == [&DataType::Utf8; 2];
+        is_plain.then(|| Some((path, wanted.value()?)))?
     }
 
     pub fn output(mut self, expr: &Expr, text: String) -> PlanResult<Output> {
@@ -54,6 +69,7 @@ impl<'a> Compiler<'a> {
             inputs: self.inputs,
             schema: Arc::new(Schema::new(self.fields)),
             text,
+            equality: None,
         }
     }
 

@@ -329,6 +329,7 @@ impl Operator<RowChange> for Calc {
         Ok(())
     }
 
+    #[inline(always)]
     fn process<C: Collector<RowChange>>(
         &mut self,
         at: Timestamp,
@@ -353,6 +354,9 @@ impl Operator<RowChange> for Calc {
             }
             return self.emit(at, change, out);
         }
+        if self.ignores(&change) {
+            return Ok(());
+        }
         if self.split != self.splits.current() || self.rows.len() >= BATCH_ROWS {
             self.emit_gathered(out)?;
             self.split = self.splits.current();
@@ -363,6 +367,16 @@ impl Operator<RowChange> for Calc {
         self.rows.extend(change.after.take().map(|row| (number + 1, row)));
         self.changes.push((at, change));
         Ok(())
+    }
+
+    #[inline]
+    fn ignores(&self, change: &RowChange) -> bool {
+        match change {
+            RowChange { before: None, after: Some(row), .. } => {
+                self.doubtful.is_none() && self.program.rules_out(row)
+            }
+            _ => false,
+        }
     }
 
     fn emit_gathered<C: Collector<RowChange>>(&mut self, out: &mut C) -> Result {

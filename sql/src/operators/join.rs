@@ -4,23 +4,23 @@
 
 pub use tidegate_engine::operators::Interval as Bounds;
 
-use super::join_order::{JoinOrder, Rows, count_while, replace, take};
+use super::join_order::{JoinOrder, Rows, count_while, number_of, replace, take};
 use super::lifetimes::{Lifetimes, Rule};
 use super::outliving::{after_joins, margin};
 use super::paged_rows::{Input, RowPages, find};
 use super::pairing::{Pairing, Side};
-use super::slots::Slots;
-use super::stateful::{CONTENT, Content, Context, Logic, ROWS_AT_ONCE, Timed, Timing};
+use super::slots::{Slots, cluster_of};
+use super::stateful::{Arrived, CONTENT, Content, Context, Logic, ROWS_AT_ONCE, Timed, Timing};
 use crate::calc::Numbered;
 use crate::row::{Row, RowChange, Value};
 use serde::{Deserialize, Serialize};
-use std::cmp::Ordering;
 use std::collections::VecDeque;
 use std::ops::Range;
 use tidegate::operator::{Either, StateVisitor};
 use tidegate::prelude::*;
 use tidegate_engine::memory::prefetch_start;
 use tidegate_engine::operators::join::{Matching, Pairs};
+use tidegate_engine::state::paged::{Place, Search};
 
 /// A join that stores the rows of both sides.
 #[derive(Clone)]
@@ -52,11 +52,24 @@ pub enum Expiry {
 }
 
 /// A row of one side, with the number of pairs that it is in. That is only kept up to date on an outer side.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 pub struct Stored {
     pub time: Timestamp,
     partners: u64,
     pub row: Row,
+}
+
+impl Clone for Stored {
+    fn clone(&self) -> Self {
+        Stored { row: self.row.clone(), ..*self }
+    }
+
+    /// Keeps the memory of the row, which a derived `Clone` would not.
+    fn clone_from(&mut self, source: &Self) {
+        self.time = source.time;
+        self.partners = source.partners;
+        self.row.clone_from(&source.row);
+    }
 }
 
 impl AsRef<[Value]> for Stored {
@@ -80,8 +93,9 @@ impl Content for Sides {
 /// The way to each side in an entry.
 const WAYS: [&[u32]; 2] = [&[CONTENT, 0], &[CONTENT, 1]];
 
-fn has_rows(entry: &Timed<Sides>, side: Side) -> bool {
-    entry.content.as_ref().is_some_and(|sides| !sides[side].is_empty())
+/// A head with a single row has no tail.
+fn count_in_head(entry: &Timed<Sides>, side: Side) -> usize {
+    entry.content.as_ref().map_or(0, |sides| sides[side].len())
 }
 
 /// The rows of large keys, and the change that has not met all of them yet.
@@ -131,6 +145,7 @@ impl Join {
         self.expiry != Expiry::Swept && !self.never_expires[side]
     }
 
+    #[inline]
     fn due(&self, side: Side, time: Timestamp, context: &Context) -> Option<Timestamp> {
         match self.bounds {
             Some(bounds) => Some(bounds.last_partner(side, time)),
@@ -195,6 +210,23 @@ impl Join {
         bounds.partners(side, now, |end| count_while(others, |time| time <= end))
     }
 
+    /// Stores a new version that has met its partners.
+    #[inline]
+    fn finish(
+        &self,
+        key: &Value,
+        entry: &mut Timed<Sides>,
+        overflow: &mut Overflow,
+        (side, new): (Side, Option<Stored>),
+        context: &Context,
+    ) -> Result {
+        if let Some(new) = new.filter(|_| !overflow.is_stored) {
+            self.rows(side, key, entry, &mut overflow.pages, context.timing)?.add(new)?;
+        }
+        self.schedule(entry, context);
+        Ok(())
+    }
+
     fn schedule(&self, entry: &mut Timed<Sides>, context: &Context) {
         entry.content.take_if(|sides| sides.iter().all(VecDeque::is_empty));
         let sides = Side::BOTH.into_iter().zip(entry.content.iter().flatten());
@@ -232,6 +264,11 @@ impl Pairs for Results<'_> {
         let have_met = !lifetimes.has_ended(side, own.time, other.time)
             && !lifetimes.has_ended(side.other(), other.time, own.time);
         have_met.then(|| {
+            let whole =
+                slots[side].as_given(&own.row).zip(slots[side.other()].as_given(&other.row));
+            if let Some((own, other)) = whole {
+                return pairing.pair(side, own.iter().cloned(), other.iter().cloned());
+            }
             pairing.pair(side, slots[side].load(&own.row), slots[side.other()].load(&other.row))
         })
     }
@@ -268,22 +305,18 @@ impl Logic for Join {
             Either::Second(change) => (Side::Right, change),
         };
         if !self.pairing.has_key(change.row()) {
-            let alone = |row: Option<Row>| {
-                self.pairing.alone(side, self.pairing.values(side, &row?).iter().cloned())
-            };
-            context.emit(RowChange::new(alone(change.before), alone(change.after)));
+            context.emit(self.pairing.without_partners(side, change));
             return Ok(());
         }
 
         let pages = &mut overflow.pages;
-        let partners = if has_rows(entry, side.other()) {
-            self.partners(
-                &mut self.rows(side.other(), key, entry, pages, context.timing)?,
-                side,
-                context.time,
-            )?
-        } else {
-            0..0
+        let partners = match count_in_head(entry, side.other()) {
+            0 => 0..0,
+            1 if self.bounds.is_none() && !self.lifetimes.has_limited(side.other()) => 0..1,
+            _ => {
+                let mut others = self.rows(side.other(), key, entry, pages, context.timing)?;
+                self.partners(&mut others, side, context.time)?
+            }
         };
         let new = change.after.map(|row| Stored {
             time: context.time,
@@ -312,13 +345,48 @@ impl Logic for Join {
         let would_count_twice = was_forgotten && self.ends_exactly(side);
         let new = new.filter(|_| !would_count_twice);
 
-        overflow.matching.begin(&Results { join: self, context }, side, (old, new), partners);
-        self.proceed(key, entry, overflow, context)
+        if partners.end > 1 || !self.pairing.is_plain() {
+            overflow.matching.begin(&Results { join: self, context }, side, (old, new), partners);
+            return self.proceed(key, entry, overflow, context);
+        }
+
+        // Most rows of an inner join have one partner at most, and need nothing else of a `Matching`.
+        if let Some(sides) = entry.content.as_ref().filter(|_| !partners.is_empty()) {
+            let results = Results { join: self, context };
+            let pair =
+                |own: &Option<Stored>| results.pair(side, own.as_ref()?, &sides[side.other()][0]);
+            context.emit(RowChange::new(pair(&old), pair(&new)));
+        }
+        self.finish(key, entry, overflow, (side, new), context)
     }
 
     fn prefetch(sides: &Sides) {
         for rows in sides {
             rows.front().into_iter().chain(rows.back()).for_each(|stored| prefetch_start(stored));
+        }
+    }
+
+    fn has_many_pages(overflow: &Overflow) -> bool {
+        overflow.pages.tails.are_many()
+    }
+
+    fn prefetch_pages(&self, overflow: &mut Overflow, rows: &[Arrived<Self>], timing: Timing) {
+        for side in Side::BOTH {
+            // In the order of times, new rows go to the last page.
+            let JoinOrder::ByFingerprint(slots) = self.order(side, timing) else { continue };
+            let searches = rows.iter().filter_map(|(_, row)| match (side, &row.value) {
+                (Side::Left, Either::First(change)) | (Side::Right, Either::Second(change)) => {
+                    let tag = slots.cluster(self.pairing.values(side, change.row()));
+                    let is_before = move |(rank, _): &Place<Value>| number_of(rank) < tag as i64;
+                    Some(Search { key_hash: row.hash, tag, is_before })
+                }
+                _ => None,
+            });
+            overflow.pages.tails.prepare(WAYS[side], searches, |(rank, _), stored, tag| {
+                if cluster_of(number_of(rank) as u64) == tag {
+                    prefetch_start(stored.row.as_ptr());
+                }
+            });
         }
     }
 
@@ -329,7 +397,7 @@ impl Logic for Join {
         overflow: &mut Overflow,
         context: &mut Context,
     ) -> Result {
-        let Overflow { pages, matching, is_stored } = overflow;
+        let Overflow { pages, matching, .. } = overflow;
         let side = matching.side;
         let mut others = self.rows(side.other(), key, entry, pages, context.timing)?;
         for (before, after) in matching.advance(&Results { join: self, context }, &mut others)? {
@@ -337,11 +405,8 @@ impl Logic for Join {
         }
 
         context.is_unfinished = !matching.is_finished();
-        if let Some(new) = matching.take_new().filter(|_| !*is_stored) {
-            self.rows(side, key, entry, pages, context.timing)?.insert(new, Ordering::Greater)?;
-        }
-        self.schedule(entry, context);
-        Ok(())
+        let new = matching.take_new();
+        self.finish(key, entry, overflow, (side, new), context)
     }
 
     fn fire(
@@ -352,7 +417,7 @@ impl Logic for Join {
         context: &mut Context,
     ) -> Result {
         for side in Side::BOTH {
-            if !has_rows(entry, side) {
+            if count_in_head(entry, side) == 0 {
                 continue;
             }
 

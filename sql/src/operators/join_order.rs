@@ -35,7 +35,7 @@ impl ListOrder<Stored> for JoinOrder<'_> {
 
     #[inline]
     fn compare_ranks(&self, one: &Value, other: &Value) -> Ordering {
-        one.int().cmp(&other.int())
+        number_of(one).cmp(&number_of(other))
     }
 
     fn compare(&self, one: &Stored, other: &Stored) -> Ordering {
@@ -47,6 +47,17 @@ impl ListOrder<Stored> for JoinOrder<'_> {
         let [slots, columns] = slots.version().map(u64::from);
         Some(NonZeroU64::MIN.saturating_add(slots << 32 | columns))
     }
+
+    #[inline]
+    fn tag(&self, rank: &Value) -> u64 {
+        number_of(rank) as u64
+    }
+}
+
+/// Returns the number in a rank. [`Value::int`] has a further case, which slows down each step of a search.
+#[inline]
+pub fn number_of(rank: &Value) -> i64 {
+    if let Value::Int(number) | Value::Time(number) = rank { *number } else { 0 }
 }
 
 /// Returns the number of rows at the start whose times meet a condition. They must be [sorted by those](JoinOrder::ByTime).

@@ -42,7 +42,7 @@ impl<T: StateValue> Default for RowPages<T> {
 }
 
 impl<T: StateValue + AsRef<[Value]>> RowPages<T> {
-    #[inline]
+    #[inline(always)]
     pub fn rows<'a, O: ListOrder<T, Rank = Value>>(
         &'a mut self,
         key: &'a Value,

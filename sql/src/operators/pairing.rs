@@ -4,7 +4,7 @@ pub use tidegate_engine::operators::join::Side;
 
 use super::rejects::Rejects;
 use crate::calc::{Numbered, Program};
-use crate::row::{Row, Value};
+use crate::row::{Row, RowChange, Value};
 use std::sync::Arc;
 use tidegate::Result;
 
@@ -54,6 +54,18 @@ impl Pairing {
         self.is_outer[side].then(|| {
             self.pair(side, own, std::iter::repeat_n(Value::Null, self.widths[side.other()]))
         })
+    }
+
+    /// Does the same for both versions of an input row.
+    pub fn without_partners(&self, side: Side, change: RowChange) -> RowChange {
+        let alone = |row: Option<Row>| self.alone(side, self.values(side, &row?).iter().cloned());
+        RowChange::new(alone(change.before), alone(change.after))
+    }
+
+    /// Returns `true` if the results are just all pairs.
+    #[inline]
+    pub fn is_plain(&self) -> bool {
+        self.is_outer == [false; 2] && self.condition.filters.is_empty()
     }
 
     /// Keeps the pairs that meet the condition. Those on which it fails go to `rejects`.

@@ -8,6 +8,9 @@ use tidegate::Result;
 use tidegate::operator::StateVisitor;
 use tidegate_engine::hash::{KeyHasher, key_hash};
 
+/// The part of a clustered fingerprint that depends on all columns.
+const LOW_BITS: u64 = (1 << 40) - 1;
+
 /// The slots of one step's columns.
 #[derive(Clone)]
 pub struct Slots {
@@ -18,13 +21,14 @@ pub struct Slots {
     of_column: Vec<usize>,
     /// For each column, the first one that has the same value.
     originals: Vec<usize>,
+    stores_as_given: bool,
 }
 
 impl Slots {
     pub fn new(names: Vec<String>) -> Self {
         let saved = names.iter().cloned().map(Some).collect();
         let of_column: Vec<usize> = (0..names.len()).collect();
-        Slots { originals: of_column.clone(), of_column, names, saved }
+        Slots { originals: of_column.clone(), of_column, names, saved, stores_as_given: true }
     }
 
     /// Names for each column the first one with the same value. A copy that an edit adds then has the past of its original.
@@ -61,6 +65,7 @@ impl Slots {
             self.of_column[column] = slot;
             self.saved[slot] = Some(name.clone());
         }
+        self.stores_as_given = self.of_column.iter().copied().eq(0..self.saved.len());
     }
 
     pub fn names(&self) -> &[String] {
@@ -78,7 +83,7 @@ impl Slots {
     /// Returns `true` unless an edit has moved or removed a column.
     #[inline]
     pub fn stores_as_given(&self) -> bool {
-        self.of_column.iter().copied().eq(0..self.saved.len())
+        self.stores_as_given
     }
 
     #[inline]
@@ -106,6 +111,12 @@ impl Slots {
         stored.get(self.of_column[column]).unwrap_or(Value::UNKNOWN)
     }
 
+    /// Returns the values of all columns, if a stored row consists of just those.
+    #[inline]
+    pub fn as_given<'a>(&self, stored: &'a [Value]) -> Option<&'a [Value]> {
+        (self.stores_as_given && stored.len() == self.count()).then_some(stored)
+    }
+
     pub fn load<'a>(&'a self, stored: &'a [Value]) -> impl Iterator<Item = Value> + 'a {
         (0..self.of_column.len()).map(|column| self.get(stored, column).clone())
     }
@@ -130,10 +141,14 @@ impl Slots {
     /// a changing row, so both versions of an update are sorted into the same page. Checkpoints contain it.
     #[inline]
     pub fn clustered_fingerprint(&self, stored: &[Value]) -> u64 {
-        const LOW_BITS: u64 = (1 << 40) - 1;
+        self.cluster(stored) | self.fingerprint(stored) & LOW_BITS
+    }
 
+    /// Returns only those high bits.
+    #[inline]
+    pub fn cluster(&self, stored: &[Value]) -> u64 {
         let first = self.saved.iter().position(Option::is_some).and_then(|slot| stored.get(slot));
-        first.map_or(0, key_hash) & !LOW_BITS | self.fingerprint(stored) & LOW_BITS
+        cluster_of(first.map_or(0, key_hash))
     }
 
     /// Returns `true` if a change can take back a stored row. One from before an edit fits if the columns that it has do.
@@ -161,6 +176,12 @@ impl Slots {
         }
         best.map(|(_, index)| index)
     }
+}
+
+/// Returns the high bits of a [clustered fingerprint](Slots::clustered_fingerprint).
+#[inline]
+pub fn cluster_of(fingerprint: u64) -> u64 {
+    fingerprint & !LOW_BITS
 }
 
 /// Unlike the hash of a key, this tells `NULL` from -1, and lists by their lengths. A search visits all rows that collide.

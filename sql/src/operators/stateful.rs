@@ -9,7 +9,7 @@ use crate::row::{Row, RowChange, Value};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::VecDeque;
 use std::fmt;
-use tidegate::operator::StateVisitor;
+use tidegate::operator::{Keyed, StateVisitor};
 use tidegate::prelude::*;
 use tidegate_engine::operators::Entry;
 use tidegate_engine::stage::EmitBudget;
@@ -87,6 +87,20 @@ pub trait Logic: Clone + Send + 'static {
     /// Asks the processor to load what [`Logic::add`] would read outside of the entry.
     fn prefetch(_content: &Self::Content) {}
 
+    /// Returns `true` if [`Logic::prefetch_pages`] is worth its time.
+    fn has_many_pages(_overflow: &Self::Overflow) -> bool {
+        false
+    }
+
+    /// Asks the processor to load the pages that these rows will search.
+    fn prefetch_pages(
+        &self,
+        _overflow: &mut Self::Overflow,
+        _rows: &[Arrived<Self>],
+        _timing: Timing,
+    ) {
+    }
+
     /// Continues with a row that is [unfinished](Context::is_unfinished).
     fn proceed(
         &self,
@@ -128,6 +142,9 @@ pub trait Logic: Clone + Send + 'static {
         Ok(())
     }
 }
+
+/// A row for a step, with its event time.
+pub type Arrived<L> = (Timestamp, Keyed<Value, <L as Logic>::Input>);
 
 /// The state that a step has for one key.
 pub trait Content: StateValue + Send {
@@ -193,6 +210,7 @@ pub struct Context {
 }
 
 impl Context {
+    #[inline(always)]
     pub fn emit(&mut self, change: RowChange) {
         if !change.is_empty() {
             self.results.push_back((self.stamp, change));
@@ -213,6 +231,7 @@ impl Context {
         }
     }
 
+    #[inline(always)]
     fn drain(&mut self, budget: &mut EmitBudget, out: &mut impl Collector<RowChange>) -> Result {
         while !self.results.is_empty()
             && budget.allows(out)

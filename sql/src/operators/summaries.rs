@@ -12,9 +12,12 @@ use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::Fields;
 use arrow::row::{RowConverter, SortField};
 use rustc_hash::FxHashMap;
+use std::collections::HashMap;
+use std::hash::BuildHasherDefault;
 use std::sync::Arc;
 use tidegate::Result;
 use tidegate_engine::checkpoint::codec;
+use tidegate_engine::hash::KeyHasher;
 use tidegate_engine::memory::prefetch_start;
 use tidegate_engine::state::Size;
 
@@ -27,6 +30,9 @@ const GROUP_BYTES: usize = 64;
 /// No text has this byte.
 const NULL_TEXT: &[u8] = &[0xff];
 
+/// Keys often differ only at their end. Those are the high bits of a word, which `FxHashMap` would not use.
+type AllBits = BuildHasherDefault<KeyHasher>;
+
 /// The groups of the rows that one subtask has read.
 #[derive(Clone)]
 pub struct Summarizer {
@@ -35,7 +41,7 @@ pub struct Summarizer {
     key_count: usize,
     calls: Vec<Call>,
     /// The number of each group, by the bytes of its key.
-    of_short_keys: FxHashMap<(u64, u64), u32>,
+    of_short_keys: HashMap<(u64, u64), u32, AllBits>,
     of_long_keys: FxHashMap<Box<[u8]>, u32>,
     keys: Vec<Value>,
     rows: Vec<u64>,
@@ -61,7 +67,7 @@ impl Summarizer {
             columns: input.columns.clone(),
             key_count: input.keys,
             calls: calls.to_vec(),
-            of_short_keys: FxHashMap::default(),
+            of_short_keys: HashMap::default(),
             of_long_keys: FxHashMap::default(),
             keys: Vec::new(),
             rows: Vec::new(),
@@ -106,7 +112,6 @@ impl Summarizer {
     fn add_group(&mut self, bytes: &[u8], keys: &[ArrayRef], row: usize) -> u32 {
         let values: Vec<_> = keys.iter().flat_map(|key| from_array(&key.slice(row, 1))).collect();
         self.bytes += GROUP_BYTES + bytes.len() + Size::of(&values).bytes;
-        self.bytes += self.calls.len() * size_of::<Accumulator>();
 
         let number = self.keys.len() as u32;
         match packed(bytes) {
@@ -116,7 +121,10 @@ impl Summarizer {
         self.keys.push(Value::key(&values));
         self.rows.push(0);
         for (call, accumulators) in self.calls.iter().zip(&mut self.accumulators) {
-            accumulators.push(call.create());
+            if !counts_rows(call) {
+                accumulators.push(call.create());
+                self.bytes += size_of::<Accumulator>();
+            }
         }
         number
     }

@@ -49,7 +49,7 @@ pub fn resolution(data_type: &DataType) -> i64 {
 /// Returns the last value of a type that is not after a time.
 #[inline]
 pub fn value_at(micros: i64, data_type: &DataType) -> Value {
-    // A division by a constant takes a tenth of the time.
+    // A division by a constant compiles to a multiplication.
     match resolution(data_type) {
         1 => Value::time(micros),
         1000 => Value::Time(micros.div_euclid(1000)),

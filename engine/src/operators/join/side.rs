@@ -19,6 +19,7 @@ impl Side {
     pub const BOTH: [Side; 2] = [Side::Left, Side::Right];
 
     /// Returns the side of its partners.
+    #[inline]
     pub fn other(self) -> Side {
         match self {
             Side::Left => Side::Right,
@@ -38,12 +39,14 @@ impl Side {
 impl<T> Index<Side> for [T; 2] {
     type Output = T;
 
+    #[inline]
     fn index(&self, side: Side) -> &T {
         &self[side as usize]
     }
 }
 
 impl<T> IndexMut<Side> for [T; 2] {
+    #[inline]
     fn index_mut(&mut self, side: Side) -> &mut T {
         &mut self[side as usize]
     }

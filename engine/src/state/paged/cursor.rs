@@ -3,10 +3,11 @@
 use super::page::{
     Branch, Child, DIRECTORY, Directory, Header, Page, PageId, items_in, missing_page,
 };
+use super::routes::Route;
 use crate::checkpoint::{Key, StateValue};
 use crate::error::Result;
 use crate::hash::part_hash;
-use crate::memory::prefetch;
+use crate::memory::{prefetch, search_uncached};
 use crate::state::{BackedTable, Size};
 
 /// The size from which a leaf splits, however few items it has.
@@ -32,13 +33,13 @@ impl<'a, K: Key, S: StateValue, V: StateValue> KeyPages<'a, K, S, V> {
         KeyPages { table: self.table, id: self.id, key_hash: self.key_hash }
     }
 
-    #[inline]
+    #[inline(always)]
     fn into_page(mut self, number: u64) -> Result<Option<&'a Page<S, V>>> {
         let hash = self.select(number);
         self.table.get(hash, self.id)
     }
 
-    #[inline]
+    #[inline(always)]
     fn into_page_mut(mut self, number: u64) -> Result<Option<&'a mut Page<S, V>>> {
         let hash = self.select(number);
         self.table.get_mut(hash, self.id)
@@ -113,9 +114,12 @@ impl<'a, K: Key, S: StateValue, V: StateValue> KeyPages<'a, K, S, V> {
         })
     }
 
+    #[inline]
     pub fn header(&mut self, name: &[u32]) -> Result<Header> {
-        let found = self.trees()?.iter().find(|(other, _)| other.iter().eq(name));
-        Ok(found.map(|(_, header)| *header).unwrap_or_default())
+        Ok(match self.get(DIRECTORY)? {
+            Some(Page::Directory(directory)) => directory.header(name).unwrap_or_default(),
+            _ => Header::default(),
+        })
     }
 
     /// Stores the header of a tree. An empty tree leaves nothing behind.
@@ -151,6 +155,7 @@ pub struct Cursor<'a, K, S, V> {
 }
 
 impl<'a, K: Key, S: StateValue + Clone, V: StateValue> Cursor<'a, K, S, V> {
+    #[inline]
     pub(super) fn at_root(
         mut pages: KeyPages<'a, K, S, V>,
         name: &'a [u32],
@@ -202,6 +207,45 @@ impl<'a, K: Key, S: StateValue + Clone, V: StateValue> Cursor<'a, K, S, V> {
                 _ => return Err(missing_page()),
             }
         }
+    }
+
+    /// Goes from the root to the position after all items that are before a sought one.
+    pub(super) fn seek(self, is_before: impl Fn(&S) -> bool) -> Result<Self> {
+        self.descend(
+            |branch, _| {
+                prefetch(&branch.children);
+                search_uncached(&branch.bounds, &is_before)
+            },
+            |items, _| search_uncached(items, |(known, _)| is_before(known)),
+        )
+    }
+
+    /// Goes there along a route, without counting the index. Any route may be tried: unless the two items at its end prove it
+    /// right, this returns `false` and stays at the root.
+    #[inline]
+    pub(super) fn follow(&mut self, route: Route, is_before: impl Fn(&S) -> bool) -> Result<bool> {
+        let mut page = self.page;
+        for position in route.map(usize::from) {
+            match self.pages.get(page)? {
+                Some(Page::Branch(branch)) if let Some(child) = branch.children.get(position) => {
+                    self.trail.push((page, position));
+                    page = child.page;
+                }
+                Some(Page::Leaf(items))
+                    if let Some([.., (previous, _), (next, _)]) = items.get(..=position)
+                        && is_before(previous)
+                        && !is_before(next) =>
+                {
+                    self.page = page;
+                    self.offset = position;
+                    return Ok(true);
+                }
+                _ => break,
+            }
+        }
+
+        self.trail.clear();
+        Ok(false)
     }
 
     fn is_tree_empty(&self) -> bool {
@@ -282,7 +326,7 @@ impl<'a, K: Key, S: StateValue + Clone, V: StateValue> Cursor<'a, K, S, V> {
             return Ok(None);
         }
 
-        // Items that come in order leave full pages behind.
+        // Items that come in order leave full pages behind. A route counts no index, but it never leads to the end either.
         let is_last = self.index == self.header.root.len;
         let kept = if is_last { self.offset } else { items.len() / 2 };
         let right = items.split_off(kept);

@@ -35,6 +35,12 @@ pub trait ListOrder<T> {
     fn separate_ranks(&self) -> Option<NonZeroU64> {
         None
     }
+
+    /// Returns the [tag](super::Search::tag) of a prepared search for this rank.
+    #[inline]
+    fn tag(&self, _rank: &Self::Rank) -> u64 {
+        0
+    }
 }
 
 /// Follows a tail, to find its items by something else than their rank. `before` is the length of the tail before a change.
@@ -228,6 +234,25 @@ impl<'a, K: Key, T: StateValue, O: ListOrder<T>, I: TailIndex<O::Rank, T>>
         Ok(index)
     }
 
+    /// Inserts an item after those of the same rank, for a caller that needs no index.
+    #[inline]
+    pub fn add(&mut self, item: T) -> Result {
+        if self.tail_len == 0 || self.order.separate_ranks().is_none() {
+            return self.insert(item, Ordering::Greater).map(drop);
+        }
+
+        let rank = self.order.rank(&item);
+        let is_before =
+            |(known, _): &Place<O::Rank>| self.order.compare_ranks(known, &rank).is_le();
+        let cursor = self.tail.seek_prepared(self.order.tag(&rank), is_before)?;
+
+        let place = (rank, cursor.next_insertion());
+        self.index.add(&place, &item, self.tail_len)?;
+        cursor.insert((place, item))?;
+        self.tail_len += 1;
+        Ok(())
+    }
+
     #[inline(never)]
     fn insert_into_tail(&mut self, item: T, tie: Ordering) -> Result<usize> {
         let rank = self.order.rank(&item);
@@ -327,7 +352,8 @@ impl<'a, K: Key, T: StateValue, O: ListOrder<T>, I: TailIndex<O::Rank, T>>
         }
         let compare =
             |(known, _): &Place<O::Rank>, rank: &O::Rank| self.order.compare_ranks(known, rank);
-        let mut cursor = self.tail.seek(|known| compare(known, rank).is_lt())?;
+        let mut cursor =
+            self.tail.seek_prepared(self.order.tag(rank), |known| compare(known, rank).is_lt())?;
         let Some([(previous, _), (place, item), (next, _)]) = cursor.with_neighbours()? else {
             return Ok(None);
         };
@@ -341,7 +367,11 @@ impl<'a, K: Key, T: StateValue, O: ListOrder<T>, I: TailIndex<O::Rank, T>>
         let old_rank = std::mem::replace(&mut place.0, new_rank);
         self.index.remove((old_rank, place.1), item, self.tail_len)?;
         self.index.add(place, new, self.tail_len - 1)?;
-        Ok(Some(std::mem::replace(item, new.clone())))
+
+        // The item keeps its memory. Freeing it would scatter later records over holes that are not in the processor's cache.
+        let old = item.clone();
+        item.clone_from(new);
+        Ok(Some(old))
     }
 
     /// Removes the first item if it meets a condition.

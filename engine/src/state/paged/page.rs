@@ -30,6 +30,14 @@ pub(in crate::state) enum Page<S, V> {
     Leaf(Vec<(S, V)>),
 }
 
+impl<S, V> Page<S, V> {
+    /// Returns the items of a leaf. Other pages have none.
+    #[inline]
+    pub fn items(&self) -> &[(S, V)] {
+        if let Page::Leaf(items) = self { items } else { &[] }
+    }
+}
+
 impl<S: StateValue, V> Page<S, V> {
     /// Reads a page whose values were saved in another format. An item that `read_value` drops is still counted above the leaf,
     /// until its tree is repaired.
@@ -65,6 +73,14 @@ pub(in crate::state) struct Directory {
     pub last_page: u64,
     /// Each tree with its name.
     pub trees: Vec<(Vec<u32>, Header)>,
+}
+
+impl Directory {
+    #[inline]
+    pub fn header(&self, name: &[u32]) -> Option<Header> {
+        let found = self.trees.iter().find(|(other, _)| other.iter().eq(name));
+        found.map(|(_, header)| *header)
+    }
 }
 
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]

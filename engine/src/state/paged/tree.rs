@@ -2,6 +2,7 @@
 
 use super::cursor::{Cursor, KeyPages};
 use super::page::{Branch, DIRECTORY, Header, Page, PageId, missing_page};
+use super::routes::Route;
 use super::whole::Tails;
 use crate::checkpoint::codec::{decode_from, encode};
 use crate::checkpoint::progress::{self, Evidence, Listener};
@@ -9,7 +10,6 @@ use crate::checkpoint::schema::Shape;
 use crate::checkpoint::{CheckpointedState, Key, StateValue, StateVisitor};
 use crate::error::Result;
 use crate::hash::key_hash;
-use crate::memory::{prefetch, search_uncached};
 use crate::state::BackedTable;
 use crate::time::Timestamp;
 use std::any::type_name;
@@ -85,6 +85,8 @@ pub struct Pages<K, S, V> {
     last: Option<(u64, PageId<K>)>,
     trail: Vec<(u64, usize)>,
     uses: u32,
+    /// The routes of [prepared searches](Pages::prepare), by their tags.
+    pub(super) routes: Vec<Route>,
 }
 
 impl<K, S, V> Pages<K, S, V> {
@@ -104,6 +106,7 @@ impl<K, S, V> Pages<K, S, V> {
             last: None,
             trail: Vec::new(),
             uses: 0,
+            routes: Vec::new(),
         }
     }
 
@@ -152,6 +155,7 @@ impl<K: Key, S: StateValue + Clone, V: StateValue> Pages<K, S, V> {
         self.table.spills()
     }
 
+    #[inline]
     fn open(&mut self, key: &K) -> Result<Opened<'_, K, S, V>> {
         self.uses = (self.uses + 1) % USES_PER_MEMORY_CHECK;
         if self.uses == 0 {
@@ -318,6 +322,7 @@ impl<K: Key, S: StateValue + Clone, V: StateValue> Tree<'_, K, S, V> {
         if self.pages.spills() { head } else { head_in_memory }
     }
 
+    #[inline(always)]
     fn root(&mut self) -> Result<Cursor<'_, K, S, V>> {
         let page_items = self.pages.limits.page;
         let (pages, trail) = self.pages.open(self.key)?;
@@ -327,13 +332,22 @@ impl<K: Key, S: StateValue + Clone, V: StateValue> Tree<'_, K, S, V> {
     /// Returns the position after all items that are before a sought one. If the tree lacks that, it may be the end of a leaf.
     #[inline(never)]
     pub fn seek(&mut self, is_before: impl Fn(&S) -> bool) -> Result<Cursor<'_, K, S, V>> {
-        self.root()?.descend(
-            |branch, _| {
-                prefetch(&branch.children);
-                search_uncached(&branch.bounds, &is_before)
-            },
-            |items, _| search_uncached(items, |(known, _)| is_before(known)),
-        )
+        self.root()?.seek(is_before)
+    }
+
+    /// Does the same, but first tries the route of a [prepared search](Pages::prepare). The cursor may not know its index.
+    #[inline]
+    pub(super) fn seek_prepared(
+        &mut self,
+        tag: u64,
+        is_before: impl Fn(&S) -> bool,
+    ) -> Result<Cursor<'_, K, S, V>> {
+        let route = self.pages.route_for(tag);
+        let mut cursor = self.root()?;
+        match route {
+            Some(route) if cursor.follow(route, &is_before)? => Ok(cursor),
+            _ => cursor.seek(is_before),
+        }
     }
 
     /// Returns the position of the item with this index, or else the end of the tree.

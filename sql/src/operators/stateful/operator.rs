@@ -1,6 +1,6 @@
 //! The frame of all steps with keyed state: entries, their timers, late rows, the time to live and back pressure.
 
-use super::{Context, ENTRIES, Logic, Timed, Timing};
+use super::{Arrived, Context, ENTRIES, Logic, Timed, Timing};
 use crate::operators::initial_content::BEGUN;
 use crate::operators::outliving::{SweepPause, after_joins};
 use crate::operators::rejects::Rejects;
@@ -38,9 +38,9 @@ pub struct Stateful<L: Logic> {
     unseen: Unseen<Value>,
     pub context: Context,
     /// Rows whose entries will be loaded side by side; see [`MANY_ENTRIES`].
-    gathered: Vec<(Timestamp, Keyed<Value, L::Input>)>,
+    gathered: Vec<Arrived<L>>,
     /// Rows that wait until earlier results have left. One row of a join can have millions.
-    waiting: VecDeque<(Timestamp, Keyed<Value, L::Input>)>,
+    waiting: VecDeque<Arrived<L>>,
     budget: EmitBudget,
     /// The newest watermark. It applies once no row waits.
     watermark: Timestamp,
@@ -97,6 +97,7 @@ impl<L: Logic> Stateful<L> {
         self
     }
 
+    #[inline(always)]
     fn add(&mut self, at: Timestamp, Keyed { hash, key, value }: Keyed<Value, L::Input>) -> Result {
         let context = &mut self.context;
         context.stamp = at;
@@ -127,7 +128,7 @@ impl<L: Logic> Stateful<L> {
         Ok(())
     }
 
-    #[inline]
+    #[inline(always)]
     fn take(
         &mut self,
         at: Timestamp,
@@ -139,7 +140,8 @@ impl<L: Logic> Stateful<L> {
             return Ok(());
         }
         self.add(at, row)?;
-        self.catch_up(out)
+        self.context.drain(&mut self.budget, out)?;
+        if self.unfinished.is_some() { self.catch_up(out) } else { Ok(()) }
     }
 
     fn proceed(&mut self, hash: u64, key: Value) -> Result {
@@ -216,13 +218,29 @@ impl<L: Logic> Stateful<L> {
         Ok(())
     }
 
+    fn prefetch_entries(&self, rows: &[Arrived<L>]) {
+        let mut entries = [None; MAX_GATHERED_ROWS];
+        for (entry, (_, row)) in entries.iter_mut().zip(rows) {
+            *entry = self.entries.guess(row.hash).inspect(|entry| prefetch_start(*entry));
+        }
+        for (key, entry) in entries.into_iter().flatten() {
+            key.prefetch();
+            entry.content.iter().for_each(L::prefetch);
+        }
+    }
+
+    #[inline]
+    fn is_large(&self) -> bool {
+        self.entries.count_in_memory() >= MANY_ENTRIES || L::has_many_pages(&self.overflow)
+    }
+
     fn is_behind(&self) -> bool {
         !self.context.results.is_empty() || self.unfinished.is_some() || !self.waiting.is_empty()
     }
 }
 
 impl<L: Logic> Drop for Stateful<L> {
-    /// Freeing a million rows takes a second, for which a query that has ended need not wait. Usually the process exits first.
+    /// A query that has ended need not wait until its rows are freed one by one. Usually the process exits first.
     fn drop(&mut self) {
         if self.watermark == Timestamp::MAX && self.entries.count_in_memory() > 0 {
             let entries = std::mem::replace(&mut self.entries, Scheduled::new(()));
@@ -267,7 +285,7 @@ impl<L: Logic> Operator<Keyed<Value, L::Input>> for Stateful<L> {
         row: Keyed<Value, L::Input>,
         out: &mut C,
     ) -> Result {
-        if self.gathered.is_empty() && self.entries.count_in_memory() < MANY_ENTRIES {
+        if self.gathered.is_empty() && !self.is_large() {
             return self.take(at, row, out);
         }
 
@@ -277,11 +295,11 @@ impl<L: Logic> Operator<Keyed<Value, L::Input>> for Stateful<L> {
 
     fn emit_gathered<C: Collector<RowChange>>(&mut self, out: &mut C) -> Result {
         let mut gathered = std::mem::take(&mut self.gathered);
-        let entries = || gathered.iter().filter_map(|(_, row)| self.entries.guess(row.hash));
-        entries().for_each(|entry| prefetch_start(entry));
-        for (key, entry) in entries() {
-            key.prefetch();
-            entry.content.iter().for_each(L::prefetch);
+        if self.entries.count_in_memory() >= MANY_ENTRIES {
+            self.prefetch_entries(&gathered);
+        }
+        if L::has_many_pages(&self.overflow) {
+            self.logic.prefetch_pages(&mut self.overflow, &gathered, self.context.timing);
         }
 
         gathered.drain(..).try_for_each(|(at, row)| self.take(at, row, out))?;
