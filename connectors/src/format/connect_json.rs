@@ -64,11 +64,14 @@ impl<T> ConnectJson<T> {
     }
 }
 
-/// Looks at the first key of an object, because a failed attempt to read an envelope costs as much as a whole record.
+/// Looks at the first key of an object, because a failed attempt to read an envelope builds an error.
 #[inline]
 fn may_be_envelope(members: &[u8]) -> bool {
     let first = members.trim_ascii_start();
-    first.starts_with(br#""schema""#) || first.starts_with(br#""payload""#)
+    let mut key = first.iter().skip(1).take_while(|byte| **byte != b'"');
+    first.starts_with(br#""schema""#)
+        || first.starts_with(br#""payload""#)
+        || key.any(|byte| *byte == b'\\')
 }
 
 fn is_schema(json: &Value) -> bool {

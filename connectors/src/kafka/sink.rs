@@ -108,7 +108,9 @@ pub struct KafkaSink<T> {
 struct Checkpointed<'a>(&'a RecoveryContext<'a>);
 
 impl Segments for Checkpointed<'_> {
-    fn read(&self, name: &str) -> Result<Vec<u8>> {
+    fn read(&self, name: &str, spare: Vec<u8>) -> Result<Vec<u8>> {
+        // Memory holds one segment at a time.
+        drop(spare);
         self.0.read(name)
     }
 }

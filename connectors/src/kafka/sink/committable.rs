@@ -44,8 +44,8 @@ impl Segment {
 
 /// Reads segments: from this machine if the process has written them, or from a checkpoint.
 pub(crate) trait Segments {
-    /// Returns the content of a segment.
-    fn read(&self, name: &str) -> Result<Vec<u8>>;
+    /// Returns the content of a segment. It may reuse `spare`, which saves a fault for each page of memory.
+    fn read(&self, name: &str, spare: Vec<u8>) -> Result<Vec<u8>>;
 }
 
 /// Output of one subtask between two checkpoints.
@@ -200,8 +200,9 @@ impl Committable {
         segments: &dyn Segments,
         mut each: impl FnMut(&[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
+        let mut bytes = Vec::new();
         for (segment, name) in self.segments.iter().zip(self.segments()) {
-            let bytes = segments.read(&name)?;
+            bytes = segments.read(&name, bytes)?;
             if Segment::of(&bytes) != *segment {
                 return Err(Error::user(format_args!(
                     "output for Kafka is damaged: '{name}' is not what was written"
@@ -242,7 +243,7 @@ mod tests {
     struct Memory(BTreeMap<String, Vec<u8>>);
 
     impl Segments for Memory {
-        fn read(&self, name: &str) -> Result<Vec<u8>> {
+        fn read(&self, name: &str, _: Vec<u8>) -> Result<Vec<u8>> {
             let found = self.0.get(name).cloned();
             found.ok_or_else(|| Error::user(format_args!("no '{name}'")))
         }

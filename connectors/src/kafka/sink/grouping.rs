@@ -12,6 +12,7 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidegate_engine::error::Result;
+use tidegate_engine::memory::prefetch_ahead;
 
 /// Smaller buffers come from jobs with a low rate. They gain nothing, and must not wait for metadata.
 const MIN_BUFFER_BYTES: usize = 32 << 10;
@@ -85,7 +86,9 @@ impl Grouping {
         while rest.len() > bytes_after {
             let before = rest;
             let partition = self.predict(&Frames::frame(&mut rest)?, partitions)?;
-            records.push((partition, &before[..before.len() - rest.len()]));
+            let record = &before[..before.len() - rest.len()];
+            prefetch_ahead(record);
+            records.push((partition, record));
         }
 
         *buffer = rest;

@@ -42,9 +42,10 @@ impl EpochFile {
         SegmentReader { epoch: self.clone(), offset, left }
     }
 
-    fn read(self: &Arc<Self>, n: usize) -> io::Result<Vec<u8>> {
+    fn read(self: &Arc<Self>, n: usize, mut bytes: Vec<u8>) -> io::Result<Vec<u8>> {
         let mut reader = self.open(n);
-        let mut bytes = vec![0; reader.left];
+        bytes.reserve_exact(reader.left.saturating_sub(bytes.len()));
+        bytes.resize(reader.left, 0);
         reader.read_exact(&mut bytes)?;
         Ok(bytes)
     }
@@ -125,10 +126,10 @@ impl Spilled {
 }
 
 impl Segments for Spilled {
-    fn read(&self, name: &str) -> Result<Vec<u8>> {
+    fn read(&self, name: &str, spare: Vec<u8>) -> Result<Vec<u8>> {
         let found = self.0.lock().get(name).cloned();
         let (file, n) = found.ok_or_else(|| gone(name))?;
-        file.read(n).map_err(|error| {
+        file.read(n, spare).map_err(|error| {
             Error::external(format_args!(
                 "output for Kafka that was written to disk can't be read again: {error}"
             ))
@@ -154,7 +155,7 @@ impl LocalFiles for Kept {
 
     fn read(&self, name: &str) -> Result<Vec<u8>, String> {
         let (file, n) = self.files.get(name).ok_or("it is not there")?;
-        file.read(*n).map_err(|error| error.to_string())
+        file.read(*n, Vec::new()).map_err(|error| error.to_string())
     }
 
     fn open(&self, name: &str) -> Result<Box<dyn Read>, String> {
@@ -241,13 +242,13 @@ mod tests {
         let first = spill(&mut spiller, &closed, &spilled, 7);
         let second = spill(&mut spiller, &closed, &spilled, 8);
         assert_eq!(folder.path().read_dir().unwrap().count(), 0, "the file has no name");
-        assert_eq!(spilled.read(&about(7).segment(1)).unwrap(), b"four");
+        assert_eq!(spilled.read(&about(7).segment(1), vec![9; 2]).unwrap(), b"four");
         let kept = spilled.files(&[&first, &second], &UploadedFiles::default());
         let kept = kept.unwrap().unwrap();
         assert_eq!(kept.names().unwrap().len(), 4);
         spilled.remove(Committable::decode(first.clone()).unwrap().segments());
-        assert!(spilled.read(&about(7).segment(1)).is_err());
-        assert_eq!(spilled.read(&about(8).segment(0)).unwrap(), b"one");
+        assert!(spilled.read(&about(7).segment(1), Vec::new()).is_err());
+        assert_eq!(spilled.read(&about(8).segment(0), vec![9; 20]).unwrap(), b"one");
         assert_eq!(kept.read(&about(7).segment(1)).unwrap(), b"four");
         let missing = spilled.files(&[&first], &UploadedFiles::default());
         assert!(missing.is_err(), "a checkpoint needs every segment");

@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use tidegate_engine::checkpoint::{CheckpointId, LocalFiles, UploadedFiles};
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::memory::prefetch_ahead;
 use tidegate_engine::waker::Waker;
 
 /// Segments in memory at a time: one being filled, four waiting to be written, one being written, and two empty
@@ -106,7 +107,9 @@ impl Staged {
 
     /// Adds a record. `encode` appends it to the buffer.
     pub(super) fn write(&mut self, encode: impl FnOnce(&mut Vec<u8>) -> Result) -> Result {
+        let start = self.buffer.len();
         encode(&mut self.buffer)?;
+        prefetch_ahead(&self.buffer[start..]);
         self.records += 1;
 
         let buffered = self.buffer.len() - HEADER;

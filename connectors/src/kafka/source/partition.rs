@@ -16,6 +16,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Instant;
 use tidegate_engine::error::Result;
+use tidegate_engine::memory::prefetch_ahead;
 use tidegate_engine::stage::Collector;
 
 pub(super) struct Partition {
@@ -88,6 +89,7 @@ impl Partition {
             match message.error() {
                 None if message.offset() >= end => break,
                 None => {
+                    prefetch_ahead(message.value().unwrap_or_default());
                     let outcome = decoding.emit_message(split, Fetched::Batched(message), out)?;
                     if matches!(outcome, Outcome::Pending) {
                         self.is_stalled = true;

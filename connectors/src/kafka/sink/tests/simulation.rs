@@ -78,7 +78,7 @@ pub(super) struct Checkpoint {
 pub(super) struct Disk(BTreeMap<String, Vec<u8>>);
 
 impl Segments for Disk {
-    fn read(&self, name: &str) -> Result<Vec<u8>> {
+    fn read(&self, name: &str, _: Vec<u8>) -> Result<Vec<u8>> {
         let found = self.0.get(name).cloned();
         found.ok_or_else(|| Error::user(format_args!("'{name}' is lost")))
     }

@@ -156,6 +156,12 @@ fn only_a_schema_makes_an_envelope() {
 }
 
 #[test]
+fn the_keys_of_an_envelope_may_have_escapes() {
+    let message = Message::new(br#"{"sch\u0065ma": null, "payload": 7}"#);
+    assert!(matches!(ConnectJson::<u8>::default().decode(&message), Decoded::Record(7)));
+}
+
+#[test]
 fn the_texts_of_times_are_read_from_avro_too() {
     let text = Message::new(b"\x162026-03-01Z");
     let decoded = Avro::<Date>::plain(r#""string""#).decode(&text);
