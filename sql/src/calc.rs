@@ -2,10 +2,11 @@
 
 mod columns;
 pub mod compile;
+mod inputs;
 pub mod intervals;
 
 use crate::functions::ambient::{Ambient, Surroundings};
-use crate::row::arrays::{from_array, to_array};
+use crate::row::arrays::from_array;
 use crate::row::text::{self, Style};
 use crate::row::view::named;
 use crate::row::{Row, Value, ValueResult, decimal};
@@ -14,6 +15,7 @@ use arrow::datatypes::{Fields, SchemaRef};
 use arrow::error::ArrowError;
 use datafusion_common::DataFusionError;
 use datafusion_physical_expr::PhysicalExpr;
+use inputs::Inputs;
 use std::sync::Arc;
 use tidegate::Error;
 use tidegate::prelude::Timestamp;
@@ -178,7 +180,8 @@ impl Program {
         }
 
         for filter in &self.filters {
-            let mut verdicts = self.evaluate(filter, rows, around, &mut failures).into_iter();
+            let mut batch = Inputs::new(rows.iter(), around);
+            let mut verdicts = self.evaluate(filter, &mut batch, &mut failures).into_iter();
             rows.retain(|(number, _)| match verdicts.next() {
                 Some(Value::Unknown) => keeps(*number),
                 verdict => verdict.is_some_and(|verdict| verdict.is_true()),
@@ -220,12 +223,13 @@ impl Program {
     }
 
     fn project(&self, rows: &mut [Numbered], around: Surroundings, failures: &mut Vec<Failure>) {
+        let mut batch = Inputs::new(rows.iter(), around);
         let mut computed: Vec<_> = self
             .outputs
             .iter()
             .map(|output| match output {
                 Output::Compute(formula) => {
-                    self.evaluate(formula, rows, around, failures).into_iter()
+                    self.evaluate(formula, &mut batch, failures).into_iter()
                 }
                 _ => Default::default(),
             })
@@ -241,38 +245,36 @@ impl Program {
     fn evaluate(
         &self,
         formula: &Formula,
-        rows: &[Numbered],
-        around: Surroundings,
+        batch: &mut Inputs<'_>,
         failures: &mut Vec<Failure>,
     ) -> Vec<Value> {
-        let known: Vec<&Numbered> = rows.iter().filter(|(_, row)| formula.can_read(row)).collect();
-        let values = self.evaluate_known(formula, &known, around, failures);
-        if known.len() == rows.len() {
-            return values;
+        if formula.inputs.iter().all(|input| batch.is_known(input)) {
+            return self.evaluate_known(formula, batch, failures);
         }
 
-        let mut values = values.into_iter();
-        let value_of = |(_, row): &Numbered| {
+        let known = batch.rows.iter().copied().filter(|(_, row)| formula.can_read(row));
+        let mut values = self
+            .evaluate_known(formula, &mut Inputs::new(known, batch.around), failures)
+            .into_iter();
+        let value_of = |(_, row): &&Numbered| {
             if formula.can_read(row) { values.next().unwrap_or_default() } else { Value::Unknown }
         };
-        rows.iter().map(value_of).collect()
+        batch.rows.iter().map(value_of).collect()
     }
 
     /// An error doesn't tell its row, so a batch that fails is halved until one is left.
     fn evaluate_known(
         &self,
         formula: &Formula,
-        rows: &[&Numbered],
-        around: Surroundings,
+        batch: &mut Inputs<'_>,
         failures: &mut Vec<Failure>,
     ) -> Vec<Value> {
-        if rows.is_empty() {
+        if batch.rows.is_empty() {
             return Vec::new();
         }
 
-        let result =
-            catch(|| formula.evaluate(rows, around).map_err(|error| Error::user(reason(&error))));
-        match (result, rows) {
+        let result = catch(|| formula.evaluate(batch).map_err(|error| Error::user(reason(&error))));
+        match (result, &batch.rows[..]) {
             (Ok(values), _) => values,
             (Err(error), [row]) => {
                 let reason =
@@ -280,12 +282,11 @@ impl Program {
                 failures.push(self.failure(row, reason));
                 vec![Value::Null]
             }
-            (Err(_), _) => {
-                let (first, second) = rows.split_at(rows.len() / 2);
-                let mut values = self.evaluate_known(formula, first, around, failures);
-                values.extend(self.evaluate_known(formula, second, around, failures));
-                values
-            }
+            (Err(_), rows) => rows
+                .chunks(rows.len().div_ceil(2))
+                .map(|half| Inputs::new(half.iter().copied(), batch.around))
+                .flat_map(|mut half| self.evaluate_known(formula, &mut half, failures))
+                .collect(),
         }
     }
 
@@ -311,24 +312,10 @@ impl Formula {
             .any(|input| matches!(input, Input::Column(path) if row[path.column].is_unknown()))
     }
 
-    fn evaluate(
-        &self,
-        rows: &[&Numbered],
-        around: Surroundings,
-    ) -> Result<Vec<Value>, DataFusionError> {
-        let columns =
-            self.inputs.iter().zip(self.schema.fields()).map(|(input, field)| match input {
-                Input::Column(path) => to_array(
-                    &Vec::from_iter(rows.iter().map(|(_, row)| path.read(row))),
-                    field.data_type(),
-                ),
-                Input::Ambient(ambient) => {
-                    let values: Vec<_> =
-                        rows.iter().map(|(number, _)| around.value_of(*ambient, *number)).collect();
-                    to_array(&Vec::from_iter(&values), field.data_type())
-                }
-            });
-        Ok(from_array(&self.of_inputs(columns.collect(), rows.len())?))
+    fn evaluate(&self, batch: &mut Inputs<'_>) -> Result<Vec<Value>, DataFusionError> {
+        let inputs = self.inputs.iter().zip(self.schema.fields());
+        let arrays = inputs.map(|(input, field)| batch.array(input, field.data_type())).collect();
+        Ok(from_array(&self.of_inputs(arrays, batch.rows.len())?))
     }
 
     fn of_inputs(&self, inputs: Vec<ArrayRef>, rows: usize) -> Result<ArrayRef, DataFusionError> {

@@ -1,10 +1,12 @@
 //! Arithmetic, comparisons, logic and `CASE`. Operands are converted by Flink's rules, and an overflow is an error.
 
-use super::typed::Typed;
+use super::typed::{Typed, to_arrays};
 use crate::problem::{PlanResult, Problem, refuse};
+use crate::row::arrays::from_array;
 use crate::row::decimal::{self, Digits, MIN_SCALE};
-use crate::row::{Float, Value, ValueResult, time, types, zones};
-use arrow::datatypes::{DataType, Schema, i256};
+use crate::row::{Float, Value, time, types, zones};
+use arrow::array::{ArrayRef, AsArray, Decimal128Array, Decimal128Builder};
+use arrow::datatypes::{DataType, Int64Type, Schema, i256};
 use datafusion_common::ScalarValue;
 use datafusion_expr::Operator::{self, *};
 use datafusion_physical_expr::expressions::{self as physical, BinaryExpr, CaseExpr};
@@ -206,17 +208,46 @@ fn exact(operands: Vec<Typed>, operator: Operator) -> PlanResult<Typed> {
     };
 
     let result = digits.to_type();
-    let scales = [left.scale, right.scale, Digits::of(&result).scale];
-    Typed::strict(operands, result.clone(), move |values| -> ValueResult {
-        if matches!(operator, Divide | Modulo) && values[1].digits() == 0 {
-            return Err("division by zero".to_owned());
+    let Digits { whole, scale } = Digits::of(&result);
+    let scales = [left.scale, right.scale, scale];
+    let limit = 10_u128.pow((whole + scale) as u32);
+
+    // A `Value` would allocate for each decimal.
+    Typed::by_batch(operands, result.clone(), move |columns, rows| {
+        let compute = |left: i128, right: i128| {
+            if matches!(operator, Divide | Modulo) && right == 0 {
+                return Err("division by zero".to_owned());
+            }
+            compute_exactly(i256::from_i128(left), operator, i256::from_i128(right), scales)
+                .and_then(i256::to_i128)
+                .filter(|digits| digits.unsigned_abs() < limit)
+                .ok_or_else(|| decimal::overflow(&result))
+        };
+
+        let arrays = to_arrays(columns, rows)?;
+        let mut results = Decimal128Builder::with_capacity(rows).with_data_type(result.clone());
+        for pair in digits_of(&arrays[0]).iter().zip(&digits_of(&arrays[1])) {
+            match pair {
+                (Some(left), Some(right)) => results.append_value(compute(left, right)?),
+                _ => results.append_null(),
+            }
         }
-        let digits =
-            compute_exactly(decimal::wide(&values[0]), operator, decimal::wide(&values[1]), scales);
-        decimal::fit(digits.and_then(i256::to_i128), &result)
+        Ok(Arc::new(results.finish()))
     })
 }
 
+fn digits_of(numbers: &ArrayRef) -> Decimal128Array {
+    match numbers.data_type() {
+        DataType::Decimal128(..) => numbers.as_primitive().clone(),
+        DataType::Int64 => numbers.as_primitive::<Int64Type>().unary(i128::from),
+        _ => from_array(numbers)
+            .iter()
+            .map(|number| (!number.is_null()).then(|| number.digits()))
+            .collect(),
+    }
+}
+
+#[inline]
 fn compute_exactly(left: i256, operator: Operator, right: i256, scales: [i32; 3]) -> Option<i256> {
     let [left_scale, right_scale, result_scale] = scales;
     let scale = left_scale.max(right_scale);

@@ -194,12 +194,12 @@ fn split_index(values: &[Value]) -> ValueResult {
         Ok(index) if !text.is_empty() && separator.is_empty() => {
             text.split(char::is_whitespace).nth(index).into()
         }
-        // A search for a text builds tables first.
+        // A search for a text builds tables first, and parts are too short for that of a `char`.
         Ok(index)
             if !text.is_empty()
                 && let Ok(sign) = separator.parse::<char>() =>
         {
-            text.split(sign).nth(index).into()
+            text.split([sign]).nth(index).into()
         }
         Ok(index) if !text.is_empty() => text.split(separator).nth(index).into(),
         _ => Value::Null,

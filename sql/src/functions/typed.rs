@@ -3,8 +3,8 @@
 use crate::problem::{PlanResult, refuse};
 use crate::row::arrays::{from_array, to_array};
 use crate::row::{Value, ValueResult, cast, types, zones};
-use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
-use arrow::datatypes::{DataType, Schema};
+use arrow::array::{ArrayRef, AsArray, RecordBatch, RecordBatchOptions};
+use arrow::datatypes::{DataType, Schema, TimestampMicrosecondType, TimestampMillisecondType};
 use datafusion_common::config::ConfigOptions;
 use datafusion_common::{DataFusionError, ScalarValue};
 use datafusion_expr::{
@@ -175,6 +175,10 @@ impl Typed {
             );
         }
 
+        if from == types::TIMESTAMP && *to == types::FINE_TIMESTAMP {
+            return Typed::by_batch(vec![self], to.clone(), to_micros);
+        }
+
         let target = to.clone();
         Typed::by_row(vec![self], to.clone(), move |values| cast::cast(&values[0], &from, &target))
     }
@@ -195,6 +199,13 @@ pub fn check_cast(from: &DataType, to: &DataType) -> PlanResult {
         _ => "",
     };
     refuse!("{} can't be cast to {}{advice}", types::name(from), types::name(to))
+}
+
+/// Most functions of times begin with this cast.
+fn to_micros(columns: &[ColumnarValue], rows: usize) -> ValueResult<ArrayRef> {
+    let arrays = to_arrays(columns, rows)?;
+    let times = arrays[0].as_primitive::<TimestampMillisecondType>();
+    Ok(Arc::new(times.unary::<_, TimestampMicrosecondType>(|millis| millis.saturating_mul(1000))))
 }
 
 fn evaluate_once(constant: &dyn PhysicalExpr) -> Result<ScalarValue, DataFusionError> {

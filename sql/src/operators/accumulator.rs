@@ -115,13 +115,13 @@ impl Call {
             (Accumulator::Exact { .. }, Value::Int(number)) => {
                 add_exact(accumulator, weight, i128::from(*number) * i128::from(weight))
             }
+            (_, Value::Null) => {}
             _ => self.add_any(accumulator, value, weight),
         }
     }
 
     fn add_any(&self, accumulator: &mut Accumulator, value: &Value, weight: i64) {
         match accumulator {
-            _ if value.is_null() => {}
             _ if value.is_unknown() => *accumulator = Accumulator::Absent,
             Accumulator::Absent | Accumulator::Overflow => {}
             Accumulator::Count(count) => *count += weight,
@@ -246,8 +246,15 @@ impl Call {
     }
 
     /// Returns the result. One that doesn't fit its type is a decimal, which the next `Calc` refuses.
-    #[inline]
+    #[inline(always)]
     pub fn result(&self, accumulator: &Accumulator) -> Value {
+        match accumulator.distinct().map_or(accumulator, |(_, inner)| inner) {
+            Accumulator::Count(count) => Value::Int(*count),
+            other => self.any_result(other),
+        }
+    }
+
+    fn any_result(&self, accumulator: &Accumulator) -> Value {
         match accumulator {
             Accumulator::Absent => Value::Unknown,
             Accumulator::Exact { count: 0, .. } | Accumulator::Floats { count: 0, .. } => {

@@ -193,7 +193,7 @@ impl Groups {
         for (call, slot) in self.aggregates.each() {
             let Some(accumulator) = group.accumulators.get_mut(slot) else { continue };
             let value = call.argument(row);
-            if !call.keeps_counts() {
+            if !call.keeps_counts() || value.is_null() {
                 call.add(accumulator, value, weight);
                 continue;
             }
@@ -267,7 +267,7 @@ impl Logic for Groups {
     }
 
     fn prefetch(group: &Group) {
-        prefetch_start(group.accumulators.as_ptr());
+        group.accumulators.iter().step_by(2).for_each(|accumulator| prefetch_start(accumulator));
     }
 
     fn fire(

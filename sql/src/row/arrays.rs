@@ -4,7 +4,7 @@ use super::Value;
 use super::time::DAY_MILLIS;
 use arrow::array::{
     Array, ArrayRef, AsArray, BinaryArray, BooleanArray, ListArray, PrimitiveArray, StringArray,
-    StructArray, new_null_array,
+    StringBuilder, StructArray, new_null_array,
 };
 use arrow::buffer::{NullBuffer, OffsetBuffer};
 use arrow::datatypes::*;
@@ -17,7 +17,10 @@ pub fn to_array(values: &[&Value], data_type: &DataType) -> ArrayRef {
             Arc::new(BooleanArray::from_iter(present().map(|value| value.map(Value::is_true))))
         }
         DataType::Utf8 => {
-            Arc::new(StringArray::from_iter(present().map(|value| value.map(Value::text))))
+            let bytes = values.iter().map(|value| value.text().len()).sum();
+            let mut texts = StringBuilder::with_capacity(values.len(), bytes);
+            texts.extend(present().map(|value| value.map(Value::text)));
+            Arc::new(texts.finish())
         }
         DataType::Binary => {
             Arc::new(BinaryArray::from_iter(present().map(|value| value.map(Value::bytes))))
@@ -135,7 +138,11 @@ fn values<T: ArrowPrimitiveType>(
     array: &dyn Array,
     make: impl Fn(T::Native) -> Value,
 ) -> Vec<Value> {
-    array.as_primitive::<T>().iter().map(|number| number.map_or(Value::Null, &make)).collect()
+    let array = array.as_primitive::<T>();
+    if array.null_count() == 0 {
+        return array.values().iter().copied().map(make).collect();
+    }
+    array.iter().map(|number| number.map_or(Value::Null, &make)).collect()
 }
 
 /// Neighbours often have the same text, such as their day, and then share it.

@@ -56,9 +56,12 @@ pub fn divide(dividend: i256, divisor: i256) -> Option<i256> {
 }
 
 /// Adds places after the point, or rounds some away.
+#[inline]
 pub fn shift(digits: i256, places: i32) -> Option<i256> {
+    if places == 0 {
+        return Some(digits);
+    }
     match (places, power_of_ten(places.unsigned_abs())) {
-        (0, _) => Some(digits),
         (1.., factor) => digits.checked_mul(factor?),
         (_, Some(divisor)) => divide(digits, divisor),
         (_, None) => Some(i256::ZERO),
@@ -76,7 +79,12 @@ pub fn fit(digits: Option<i128>, exact: &DataType) -> ValueResult {
         DataType::Int32 => i32::try_from(digits).ok().map(|number| Value::Int(number.into())),
         _ => i64::try_from(digits).ok().map(Value::Int),
     });
-    value.ok_or_else(|| format!("overflow: the number is too large for {}", types::name(exact)))
+    value.ok_or_else(|| overflow(exact))
+}
+
+#[cold]
+pub fn overflow(exact: &DataType) -> String {
+    format!("overflow: the number is too large for {}", types::name(exact))
 }
 
 /// Reads a number such as `-12.5` or `1e3`, and returns its digits at a scale.

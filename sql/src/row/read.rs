@@ -10,7 +10,9 @@ use super::layout::{Column, KeyRow, Layout, Notation, Rules, TableRow, Typing};
 use super::{Row, text};
 use cell::Cell;
 use serde::Deserialize;
-use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, Visitor};
+use serde::de::{
+    DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Unexpected, Visitor,
+};
 use std::any::Any;
 use std::fmt;
 use std::sync::LazyLock;
@@ -85,6 +87,27 @@ impl<'de> Visitor<'de> for Fields {
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a record with named fields")
+    }
+
+    /// Reads a row of a CSV file that is known to have all columns in their order.
+    #[inline]
+    fn visit_seq<A: SeqAccess<'de>>(self, mut fields: A) -> Result<TableRow, A::Error> {
+        let Layout { columns, rules, .. } = self.0;
+        if rules.notation != Notation::Csv {
+            return Err(Error::invalid_type(Unexpected::Seq, &self));
+        }
+
+        let mut row = self.0.nulls();
+        for column in columns {
+            match column.index {
+                Some(index) => {
+                    row[index] =
+                        fields.next_element_seed(Cell { column, rules })?.unwrap_or_default()
+                }
+                None => _ = fields.next_element::<IgnoredAny>()?,
+            }
+        }
+        Ok(self.0.row(row))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, fields: A) -> Result<TableRow, A::Error> {

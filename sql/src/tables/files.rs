@@ -221,8 +221,8 @@ impl Files {
             )?;
         }
 
-        let source = FileSource::with_format(format.csv_dialect()?.unwrap_or_default(), path)
-            .skip_lines(self.skipped_lines);
+        let csv = format.csv_dialect()?.unwrap_or_default().may_omit_names();
+        let source = FileSource::with_format(csv, path).skip_lines(self.skipped_lines);
         let source = match format.has_header {
             Some(has_header) => source.header(has_header),
             None => source.header_if_named(layout.names),

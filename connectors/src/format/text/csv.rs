@@ -47,6 +47,8 @@ pub struct Csv<T> {
     /// it is known that `T` ignores the others.
     columns: Vec<u32>,
     learned: bool,
+    /// `true` if those are all fields of `T` in their order, and it needs no names.
+    omits_names: bool,
     /// The inferred types of columns for which serde names none.
     inferred: Vec<Column>,
     fields: Vec<(u32, u32)>,
@@ -68,6 +70,7 @@ impl<T> Default for Csv<T> {
             warning: None,
             columns: Vec::new(),
             learned: false,
+            omits_names: false,
             inferred: Vec::new(),
             fields: Vec::new(),
             unquoted: Vec::new(),
@@ -106,6 +109,9 @@ impl<T> Csv<T> {
         if let Some(wanted) = wanted {
             let names = &self.names;
             self.columns.retain(|at| wanted.contains(&names[*at as usize].as_str()));
+
+            let selected = self.columns.iter().map(|at| &names[*at as usize]);
+            self.omits_names = self.options.may_omit_names && selected.eq(wanted);
         }
     }
 }
@@ -162,6 +168,7 @@ impl<T: DeserializeOwned> Csv<T> {
         self.columns = (0..self.header.len() as u32).collect();
         self.inferred = vec![Column::default(); self.header.len()];
         self.learned = false;
+        self.omits_names = false;
     }
 
     /// Names the columns of a file without a header: after the fields of a struct, or else from 1 to `count`.
@@ -220,7 +227,11 @@ impl<T: DeserializeOwned> Csv<T> {
             notation: &self.options.notation,
             asked: &asked,
         };
-        let mut read = T::deserialize(row);
+        let mut read = if self.omits_names {
+            T::deserialize(row.without_names())
+        } else {
+            T::deserialize(row)
+        };
         // Success isn't enough: serde may have read an optional struct as `None` because of a wrong guess.
         if asked.infers.get() && (infer::take_refused() || read.is_err()) {
             match infer::read_again(row) {

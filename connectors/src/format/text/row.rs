@@ -6,6 +6,7 @@ use super::infer::{Column, Guess, Shown};
 use super::notation::Notation;
 use super::row_error::RowError;
 use field::{Field, NAME};
+use serde::de::value::SeqAccessDeserializer;
 use serde::de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde::forward_to_deserialize_any;
 use std::cell::Cell;
@@ -40,6 +41,13 @@ pub(super) struct Asked {
 }
 
 impl<'a> Row<'a> {
+    /// Shows a struct its columns as a sequence.
+    #[inline]
+    pub(super) fn without_names(self) -> impl Deserializer<'a, Error = RowError> {
+        SeqAccessDeserializer::new(Unnamed(Columns { row: self, at: 0 }))
+    }
+
+    #[inline(always)]
     pub(super) fn field(&self, column: u32) -> Option<&'a str> {
         let (begin, end) = *self.fields.get(column as usize)?;
         self.text.get(begin as usize..end as usize)
@@ -165,6 +173,24 @@ impl<'de> Deserializer<'de> for Row<'de> {
     }
 }
 
+/// Iterates over the values of the columns that a struct sees.
+struct Unnamed<'a>(Columns<'a>);
+
+impl<'de> SeqAccess<'de> for Unnamed<'de> {
+    type Error = RowError;
+
+    #[inline(always)]
+    fn next_element_seed<S: DeserializeSeed<'de>>(
+        &mut self,
+        seed: S,
+    ) -> Result<Option<S::Value>, RowError> {
+        if self.0.at >= self.0.row.columns.len() {
+            return Ok(None);
+        }
+        self.0.next_value_seed(seed).map(Some)
+    }
+}
+
 /// Iterates over the columns of a row.
 struct Columns<'a> {
     row: Row<'a>,
@@ -190,7 +216,7 @@ impl<'de> MapAccess<'de> for Columns<'de> {
         seed.deserialize(field).map(Some)
     }
 
-    #[inline]
+    #[inline(always)]
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, RowError> {
         let column = self.row.columns.get(self.at).copied().unwrap_or(u32::MAX);
         self.at += 1;

@@ -218,7 +218,7 @@ impl<'de> DeserializeSeed<'de> for MapKey<'_> {
 impl<'de> DeserializeSeed<'de> for Cell<'_> {
     type Value = Value;
 
-    #[inline]
+    #[inline(always)]
     fn deserialize<D: Deserializer<'de>>(self, input: D) -> Result<Value, D::Error> {
         match self.rules.notation {
             Notation::Csv if self.has_fraction() => {

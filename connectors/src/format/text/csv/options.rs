@@ -18,6 +18,7 @@ pub(super) struct Options {
     pub has_comments: bool,
     pub notation: Notation,
     pub knows_decimal_sign: bool,
+    pub may_omit_names: bool,
 }
 
 impl Default for Options {
@@ -33,6 +34,7 @@ impl Default for Options {
             has_comments: false,
             notation: Notation::default(),
             knows_decimal_sign: false,
+            may_omit_names: false,
         }
     }
 }
@@ -41,6 +43,13 @@ impl<T> Csv<T> {
     /// See [`FileSource::header_if_named`](crate::files::FileSource::header_if_named).
     pub(crate) fn header_if_named(mut self, columns: &'static [&'static str]) -> Self {
         self.options.optional_header = Some(columns);
+        self
+    }
+
+    /// Promises that `T` reads a sequence of all its fields just as it reads them with their names, which takes longer.
+    #[doc(hidden)]
+    pub fn may_omit_names(mut self) -> Self {
+        self.options.may_omit_names = true;
         self
     }
 

@@ -1,0 +1,48 @@
+//! Turns the columns of some rows into arrays, each once for all formulas that read it.
+
+use super::{Input, Numbered, Path};
+use crate::functions::ambient::Surroundings;
+use crate::row::arrays::to_array;
+use arrow::array::ArrayRef;
+use arrow::datatypes::DataType;
+
+/// The rows for which formulas are computed.
+pub(super) struct Inputs<'a> {
+    pub rows: Vec<&'a Numbered>,
+    pub around: Surroundings,
+    /// The columns that a formula has read. None has an unknown value.
+    arrays: Vec<(Path, ArrayRef)>,
+}
+
+impl<'a> Inputs<'a> {
+    pub fn new(rows: impl Iterator<Item = &'a Numbered>, around: Surroundings) -> Self {
+        Inputs { rows: rows.collect(), around, arrays: Vec::new() }
+    }
+
+    fn find(&self, path: &Path) -> Option<&ArrayRef> {
+        self.arrays.iter().find(|(other, _)| other == path).map(|(_, array)| array)
+    }
+
+    /// Returns `true` if all rows know this value.
+    pub fn is_known(&self, input: &Input) -> bool {
+        let Input::Column(path) = input else { return true };
+        self.find(path).is_some() || !self.rows.iter().any(|(_, row)| row[path.column].is_unknown())
+    }
+
+    pub fn array(&mut self, input: &Input, data_type: &DataType) -> ArrayRef {
+        let rows = self.rows.iter();
+        match input {
+            Input::Column(path) => self.find(path).cloned().unwrap_or_else(|| {
+                let array =
+                    to_array(&Vec::from_iter(rows.map(|(_, row)| path.read(row))), data_type);
+                self.arrays.push((path.clone(), array.clone()));
+                array
+            }),
+            Input::Ambient(ambient) => {
+                let values =
+                    Vec::from_iter(rows.map(|(number, _)| self.around.value_of(*ambient, *number)));
+                to_array(&Vec::from_iter(&values), data_type)
+            }
+        }
+    }
+}
