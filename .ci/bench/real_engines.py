@@ -15,24 +15,22 @@ import real_sql
 # Flink's own scripts open these packages, too.
 JAVA_OPENS = [f"--add-opens=java.base/java.{name}=ALL-UNNAMED" for name in ("lang", "util", "util.concurrent")]
 
-# It prints the times of the query alone, without the start of Python.
-DUCKDB_PROGRAM = """
+DUCKDB_START = """
 import duckdb, sys, time
 database = duckdb.connect(config={"threads": 1, "autoinstall_known_extensions": False})
 database.execute("SET enable_progress_bar = false")
+"""
+
+DUCKDB_QUERY = DUCKDB_START + "database.execute(sys.argv[1])"
+
+# It prints the times of the query alone, without the start of Python.
+DUCKDB_PROGRAM = f"""{DUCKDB_START}
 cpu, clock = time.process_time(), time.monotonic()
 orders = database.read_csv(sys.argv[1]) if sys.argv[3] == "csv-file" else database.read_json(sys.argv[1])
 totals = database.sql('''SELECT customer, order_time - order_time % 900000 AS window_start, sum(cents) AS cents
                          FROM orders GROUP BY ALL''')
 totals.write_csv(sys.argv[2] + "/totals.csv")
 print(time.process_time() - cpu, time.monotonic() - clock)
-"""
-
-DUCKDB_QUERY = """
-import duckdb, sys
-database = duckdb.connect(config={"threads": 1, "autoinstall_known_extensions": False})
-database.execute("SET enable_progress_bar = false")
-database.execute(sys.argv[1])
 """
 
 

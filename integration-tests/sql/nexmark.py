@@ -133,12 +133,19 @@ def compare_speed(queries: Path, flink: Flink, numbers: list[int], events: int, 
         peers = text if number == 12 else for_flink(text)
         scripts = [nearly_empty + peers, *(setting + declared + peers for setting in settings)]
 
-        runs = [(cpu_seconds(declared + text, program_for(number)), *map(flink.run, scripts)) for _ in range(rounds)]
+        # A query without bids reads few events, so Flink's time would mostly be that of Java's compiler.
+        count = rounds if re.search(r"\bbid\b", text) else 3 * rounds
+        runs = [(cpu_seconds(declared + text, program_for(number)), *map(flink.run, scripts)) for _ in range(count)]
         own, start, *theirs = map(min, zip(*runs, strict=True))
+        if min(theirs) <= start:
+            print(f"q{number}: left out, because Flink takes no longer than without input; raise --events", flush=True)
+            continue
+
         ratios.append((min(theirs) - start) / own)
         shown = ", with mini-batches ".join(f"{seconds - start:.2f}" for seconds in theirs)
         print(f"q{number}: {own:.2f} CPU-s, Flink {shown}: {ratios[-1]:.1f} times", flush=True)
-    print(f"geometric mean: {statistics.geometric_mean(ratios):.1f} times; slowest: {min(ratios):.1f}")
+    if ratios:
+        print(f"geometric mean: {statistics.geometric_mean(ratios):.1f} times; slowest: {min(ratios):.1f}")
 
 
 if __name__ == "__main__":
