@@ -80,7 +80,10 @@ def operators() -> bool:
     sizes = (100_000, 1_000_000)
     jobs = {f"SQL, {name}": [[SQL, script(name, rows)] for rows in sizes] for name in QUERIES}
     program = f"{PROGRAMS}/examples/large_key"
-    jobs |= {f"Rust, {kind}": [[program, kind, str(rows), f"--disorder={rows}"] for rows in sizes] for kind in KINDS}
+    for kind in KINDS:
+        # A frame holds a tenth of the rows. It needs more of them to have pages at both sizes, as the other jobs do.
+        counts = [5 * rows for rows in sizes] if kind == "frames" else sizes
+        jobs[f"Rust, {kind}"] = [[program, kind, str(rows), f"--disorder={rows}"] for rows in counts]
 
     worst = 0.0
     for name, commands in jobs.items():

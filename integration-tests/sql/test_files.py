@@ -75,6 +75,7 @@ class Files(unittest.TestCase):
     def test_each_file_has_its_own_header(self) -> None:
         for first, second in [
             ("a,b,,\n1,100,,\n", "b,a,,\n200,2,,\n"),
+            ("a,b\n0,0\n1,100\n", "b,a\n100,1\n100,1\n"),
             ("a,b,,\n1,100,note,\n" + "0,0,,\n" * 6000, "b,a,,\n200,2,,\n"),
             ("  \na,b\n1,100\n", "a,b,c,c\n2,200,0,0\n"),
             ("sep=;\na;b\n1;100\n" + "0;0\n" * 6000, "sep=:\na:b\n2:200\n"),
