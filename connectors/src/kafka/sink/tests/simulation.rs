@@ -304,7 +304,7 @@ fn checkpoint(
     let mut files = Disk::default();
     for bytes in &committables {
         for name in Committable::decode(bytes.clone())?.segments() {
-            files.0.insert(name.clone(), disk.read(&name)?);
+            files.0.insert(name.clone(), disk.read(&name, Vec::new())?);
         }
     }
     Ok(Checkpoint { id, positions: positions.clone(), committables, files })
