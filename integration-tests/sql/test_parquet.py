@@ -48,6 +48,17 @@ class Parquet(unittest.TestCase):
         self.assertEqual(answer(f"SELECT min(id) FROM '{self.path}' WHERE fine > '1970-01-01 01:00:00'"), counted([[3600]]))
         self.assertIn("as Parquet", attempt(f"SELECT id FROM '{self.path}' WHERE id = 2047").stderr)
 
+    def test_bounds_of_text_count_only_if_the_file_names_their_order(self) -> None:
+        self.path = self.written("SELECT unnest(['a', 'é']) AS s")
+        content = self.path.read_bytes()
+        start = -8 - int.from_bytes(content[-8:-4], "little")
+
+        # Without its last field, `column_orders`, a footer may compare bytes with their signs. Then 'é' is the least value.
+        footer = content[start:-8].removesuffix(b"\x19\x1c\x1c\0\0\0") + b"\0"
+        footer = footer.replace("\2é\x18\1a".encode(), "\1a\x18\2é".encode())
+        self.path.write_bytes(content[:start] + footer + len(footer).to_bytes(4, "little") + b"PAR1")
+        self.assertEqual(answer(f"SELECT s FROM '{self.path}' WHERE s = 'a'"), counted([["a"]]))
+
     def test_groups(self) -> None:
         totals = "count(*), count(small), sum(id * 2), CAST(sum(price) AS DOUBLE), min(moment), max(ratio) FILTER (WHERE flag)"
         for keys in ["text", "small, day", "id % 2"]:

@@ -89,8 +89,6 @@ pub struct Calc {
     pub keeps_origins: bool,
     /// It feeds the left side of a join that [awaits its table](super::initial_content).
     pub begins_at_once: bool,
-    /// Its source may send [summaries](RowChange::summary), to which it has applied the program already.
-    pub gets_summaries: bool,
     has_watermark: bool,
     watermark: Timestamp,
     pub rejects: Rejects,
@@ -118,7 +116,7 @@ impl Calc {
             only_chooses: program.only_chooses(),
             program: Arc::new(program),
             clause: None,
-            view: RowView { columns: columns.clone(), keys, skipped: 0 },
+            view: RowView { columns: columns.clone(), keys, skipped: 0, has_summaries: false },
             tap: RecordTap::default(),
             columns,
             keys,
@@ -131,7 +129,6 @@ impl Calc {
             is_of_source: false,
             keeps_origins: false,
             begins_at_once: false,
-            gets_summaries: false,
             has_watermark: false,
             watermark: Timestamp::MIN,
             rejects: Rejects::default(),
@@ -340,7 +337,8 @@ impl Operator<RowChange> for Calc {
             self.emit_gathered(out)?;
             return out.collect(at, change);
         }
-        if self.gets_summaries
+        // The source has applied the program to these rows already.
+        if self.view.has_summaries
             && let Some((rows, _)) = change.as_summary()
         {
             self.rejects.log.accept(rows);

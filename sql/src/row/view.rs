@@ -16,6 +16,8 @@ pub struct RowView {
     pub keys: usize,
     /// The number of first columns that are not part of the result.
     pub skipped: usize,
+    /// `true` if there are [summaries](RowChange::summary) among the rows.
+    pub has_summaries: bool,
 }
 
 impl RowView {
@@ -27,6 +29,12 @@ impl RowView {
     /// Returns a text such as `+I shop: 'north', total: 12`.
     #[cold]
     pub fn show(&self, change: &RowChange) -> String {
+        if self.has_summaries
+            && let Some((rows, _)) = change.as_summary()
+        {
+            return format!("totals of {rows} rows; {}", named(&self.columns, change.row()));
+        }
+
         let columns = &self.columns[self.skipped..];
         let show = |(sign, row): (&str, &[Value])| {
             format!("{sign} {}", named(columns, row.get(self.skipped..).unwrap_or_default()))
@@ -69,5 +77,21 @@ fn literal(value: &Value, column: &Field) -> String {
     match value {
         Value::Text(text) => format!("'{}'", text.replace('\'', "''")),
         other => text::show(other, column.data_type(), Style::Output),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use arrow::datatypes::DataType;
+
+    #[test]
+    fn a_summary_is_not_shown_as_an_update() {
+        let columns = ["shop", "cents"].map(|name| Field::new(name, DataType::Int64, true));
+        let view =
+            RowView { columns: columns.to_vec().into(), keys: 1, skipped: 0, has_summaries: true };
+
+        let summary = RowChange::summary(&[Value::Int(7)], 12, &[]);
+        assert_eq!(view.show(&summary), "totals of 12 rows; shop: 7");
     }
 }

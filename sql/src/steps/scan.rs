@@ -142,7 +142,7 @@ impl Planner<'_> {
         {
             self.readings[index].pushdown.summarizer =
                 Some(Arc::new(move || Box::new(empty.clone())));
-            input.calc.gets_summaries = true;
+            input.calc.view.has_summaries = true;
             groups.gets_summaries = true;
         }
     }

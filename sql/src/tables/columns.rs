@@ -88,6 +88,10 @@ impl ColumnReader<Scanned> for TableColumns {
         })
     }
 
+    fn has_filter(&self) -> bool {
+        self.may_match.is_some()
+    }
+
     fn needs(&self, least: &Columns<'_>, greatest: &Columns<'_>) -> bool {
         let bounds =
             Batch::of_bounds(self.layout, least).zip(Batch::of_bounds(self.layout, greatest));

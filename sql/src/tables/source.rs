@@ -268,8 +268,10 @@ impl<S: Source<Item: Record>> Source for TableSource<S> {
             input: Arc::default(),
         };
 
-        // The position in a checkpoint would be ahead of the rows that wait in summaries.
-        let summarizer = self.pushdown.summarizer.as_ref().filter(|_| !context.checkpointed());
+        // The position in a checkpoint would be ahead of the rows that wait in summaries, and restored sums would be
+        // rounded in another order.
+        let has_checkpoints = context.checkpointed() || context.restored_from().0 > 0;
+        let summarizer = self.pushdown.summarizer.as_ref().filter(|_| !has_checkpoints);
         Ok(TableReader {
             summarizer: summarizer.map(|create| create()),
             inner,

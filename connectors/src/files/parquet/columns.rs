@@ -7,6 +7,7 @@ use crate::mapping::calendar::Calendar;
 use crate::mapping::tree::Tree;
 use arrow_array::{Array, ArrayRef, StructArray};
 use parquet::arrow::arrow_reader::statistics::StatisticsConverter;
+use parquet::basic::{ColumnOrder, SortOrder};
 use parquet::file::metadata::RowGroupMetaData;
 use serde::de::DeserializeOwned;
 use std::panic::RefUnwindSafe;
@@ -15,6 +16,9 @@ use std::panic::RefUnwindSafe;
 pub trait ColumnReader<T>: Send + Sync + RefUnwindSafe {
     /// Returns one record that stands for all these rows. After `None`, they are read one by one.
     fn read(&self, columns: &Columns<'_>) -> Option<T>;
+
+    /// Returns `false` if it needs every row. The bounds of many columns take time to find.
+    fn has_filter(&self) -> bool;
 
     /// Returns `false` if it needs no row whose values lie between these bounds. A bound that is null is unknown.
     fn needs(&self, least: &Columns<'_>, greatest: &Columns<'_>) -> bool;
@@ -87,6 +91,17 @@ fn statistics_of<'a>(
     }
     let converter =
         StatisticsConverter::try_new(field.name(), schema, footer.arrow.parquet_schema()).ok()?;
-    let stored = group.column(converter.parquet_column_index()?).statistics()?;
-    (!stored.is_min_max_deprecated()).then_some(converter)
+    let leaf = converter.parquet_column_index()?;
+    let stored = group.column(leaf).statistics()?;
+    (!stored.is_min_max_deprecated() && has_usual_order(footer, leaf)).then_some(converter)
+}
+
+/// Returns `true` if the bounds of a column follow the order of its type. Files that don't say so compare with signs.
+fn has_usual_order(footer: &Footer, leaf: usize) -> bool {
+    let file = footer.arrow.metadata().file_metadata();
+    match file.column_orders().and_then(|orders| orders.get(leaf)) {
+        Some(ColumnOrder::TYPE_DEFINED_ORDER(_)) => true,
+        Some(ColumnOrder::UNKNOWN) => false,
+        _ => file.schema_descr().column(leaf).sort_order() == SortOrder::SIGNED,
+    }
 }

@@ -63,7 +63,7 @@ impl<T: DeserializeOwned> Thread<T> {
     }
 
     fn needs(&self, footer: &Footer, group: &RowGroupMetaData, projection: &Projection) -> bool {
-        self.column_reader.as_ref().is_none_or(|reader| {
+        self.column_reader.as_ref().filter(|reader| reader.has_filter()).is_none_or(|reader| {
             let [least, greatest] = Columns::bounds(footer, group, projection);
             reader.needs(&least, &greatest)
         })
