@@ -32,6 +32,13 @@ pub trait Aggregator<T>: Clone + Send + 'static {
     /// Merges an accumulator of later records into an earlier one.
     fn merge(&self, into: &mut Self::Acc, other: &Self::Acc);
 
+    /// Merges like [`Aggregator::merge`], but may use `other` up. Sessions call it. If accumulators can be large, implement it
+    /// to copy only the smaller one: a long session may otherwise be copied again for each earlier record that joins it.
+    #[inline(always)]
+    fn absorb(&self, into: &mut Self::Acc, other: Self::Acc) {
+        self.merge(into, &other);
+    }
+
     /// Returns the result of the accumulated records.
     fn result(&self, acc: &Self::Acc) -> Self::Out;
 

@@ -221,6 +221,11 @@ where
     }
 
     #[inline(always)]
+    fn absorb(&self, into: &mut A::Acc, other: A::Acc) {
+        self.inner.absorb(into, other);
+    }
+
+    #[inline(always)]
     fn result(&self, acc: &A::Acc) -> A::Out {
         self.inner.result(acc)
     }

@@ -16,6 +16,8 @@ from engines import PROGRAMS, SQL, Flink, files, folder, newest_checkpoint, wait
 COUNTS = "(SELECT k, z, count(*) c, sum(v) s FROM e GROUP BY k, z) q"
 BOUNDS = "GROUP BY window_start, window_end"
 STEPS = "TABLE e, DESCRIPTOR(t), INTERVAL '10' SECOND, INTERVAL '1' HOUR"
+# Every second row opens an earlier session, and the next one joins that with all others.
+BACKWARDS = "TABLE reversed, DESCRIPTOR(r), INTERVAL '1' SECOND"
 
 QUERIES = {
     "GROUP BY of small keys": f"SELECT k, c FROM {COUNTS}",
@@ -29,6 +31,7 @@ QUERIES = {
     "MIN and MAX of sums": f"SELECT min(s), max(s) FROM {COUNTS}",
     "COUNT(DISTINCT) in CUMULATE": f"SELECT count(DISTINCT k), count(*) FROM CUMULATE({STEPS}) {BOUNDS}",
     "COUNT(DISTINCT) in HOP": f"SELECT count(DISTINCT k), count(*) FROM HOP({STEPS}) {BOUNDS}",
+    "COUNT(DISTINCT) in SESSION": f"SELECT count(DISTINCT k), count(*) FROM SESSION({BACKWARDS}) {BOUNDS}",
     "IS NOT DISTINCT FROM": "SELECT a.v, b.k FROM e a JOIN e b ON a.k IS NOT DISTINCT FROM b.v",
     "FROM a, b, c": "SELECT a.k, b.k FROM e a, e b, e c WHERE a.v = c.k AND b.v = c.v",
 }
@@ -67,6 +70,8 @@ def tables(rows: int) -> str:
             output.write(f"{dice.randrange(rows // 2)},{number},0,2026-01-01 00:{minutes:02}:{millis / 1000:06.3f}\n")
 
     return f"""CREATE TABLE e (k BIGINT, v BIGINT, z BIGINT, t TIMESTAMP(3), WATERMARK FOR t AS t - INTERVAL '1' DAY) {files(path, "csv")}
+        CREATE TABLE reversed (k BIGINT, v BIGINT, z BIGINT, t TIMESTAMP(3), WATERMARK FOR r AS r - INTERVAL '30' DAY,
+            r AS TO_TIMESTAMP_LTZ(2000000000000 - 800 * (v + 1 - 2 * MOD(v, 2)), 3)) {files(path, "csv")}
         CREATE VIEW newest AS SELECT z, v, t FROM (SELECT *, ROW_NUMBER() OVER (PARTITION BY z ORDER BY t DESC) n FROM e) WHERE n = 1;
         CREATE TABLE o (a BIGINT, b BIGINT) WITH ('connector' = 'blackhole');"""
 

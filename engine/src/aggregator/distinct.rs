@@ -3,7 +3,7 @@
 mod running;
 
 use super::retract::Retract;
-use super::{AGGREGATE, Aggregator, Folded, OfValue};
+use super::{AGGREGATE, Aggregator, OfValue};
 use crate::checkpoint::{Key, StateParameters};
 use crate::hash::KeyHasher;
 use crate::memory::HugePages;
@@ -28,14 +28,7 @@ where
     V: Key + Send,
     F: Fn(&T) -> V + Clone + Send + 'static,
 {
-    let count = Folded {
-        initial: Seen::default(),
-        add: |seen: &mut Seen<V, ()>, value: V| *seen.mark_of(value) = (),
-        merge: |into: &mut Seen<V, ()>, other: &Seen<V, ()>| into.merge(other, |(), ()| {}),
-        finish: |seen: &Seen<V, ()>| seen.0.len() as u64,
-        name: Some("distinct"),
-    };
-    OfValue::new(value, count).retracting::<Seen<V, u64>>()
+    OfValue::new(value, Distinct).retracting::<Seen<V, u64>>()
 }
 
 /// Counts the different values under each of up to 64 conditions. Unlike several filtered [`distinct`]s, it stores and
@@ -65,6 +58,40 @@ where
 }
 
 #[derive(Clone)]
+struct Distinct;
+
+impl<V: Key> Aggregator<V> for Distinct {
+    type Acc = Seen<V, ()>;
+    type Out = u64;
+
+    fn create(&self) -> Self::Acc {
+        Seen::default()
+    }
+
+    #[inline(always)]
+    fn add(&self, seen: &mut Self::Acc, value: V) {
+        seen.mark_of(value);
+    }
+
+    fn merge(&self, into: &mut Self::Acc, other: &Self::Acc) {
+        into.merge(other, |(), ()| {});
+    }
+
+    fn absorb(&self, into: &mut Self::Acc, other: Self::Acc) {
+        let smaller = into.keep_larger(other);
+        self.merge(into, &smaller);
+    }
+
+    fn result(&self, seen: &Self::Acc) -> u64 {
+        seen.0.len() as u64
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        StateParameters::default().fixed(AGGREGATE, "distinct")
+    }
+}
+
+#[derive(Clone)]
 struct DistinctIf;
 
 impl<V: Key, const N: usize> Aggregator<([bool; N], V)> for DistinctIf {
@@ -88,6 +115,11 @@ impl<V: Key, const N: usize> Aggregator<([bool; N], V)> for DistinctIf {
         into.merge(other, |bits, more| *bits |= more);
     }
 
+    fn absorb(&self, into: &mut Self::Acc, other: Self::Acc) {
+        let smaller = into.keep_larger(other);
+        <Self as Aggregator<([bool; N], V)>>::merge(self, into, &smaller);
+    }
+
     fn result(&self, seen: &Self::Acc) -> [u64; N] {
         let add = |counts: [u64; N], (_, bits): (&V, &u64)| {
             std::array::from_fn(|n| counts[n] + ((bits >> n) & 1))
@@ -108,6 +140,11 @@ impl<V: Key, M: Copy + Default> Seen<V, M> {
     #[inline(always)]
     fn mark_of(&mut self, value: V) -> &mut M {
         self.0.entry(value).or_default()
+    }
+
+    /// Becomes the larger of two sets, and returns the other.
+    fn keep_larger(&mut self, other: Self) -> Self {
+        if other.0.len() > self.0.len() { std::mem::replace(self, other) } else { other }
     }
 
     fn merge(&mut self, other: &Self, merge_marks: impl Fn(&mut M, M)) {

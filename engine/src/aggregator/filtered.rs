@@ -98,6 +98,15 @@ where
     }
 
     #[inline]
+    fn absorb(&self, into: &mut Self::Acc, other: Self::Acc) {
+        match (into.as_mut(), other) {
+            (Some(into), Some(other)) => self.inner.absorb(into, other),
+            (Some(_), None) => {}
+            (None, other) => *into = other,
+        }
+    }
+
+    #[inline]
     fn result(&self, acc: &Self::Acc) -> Self::Out {
         acc.as_ref().map(|acc| self.inner.result(acc))
     }

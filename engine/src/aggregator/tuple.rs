@@ -31,6 +31,11 @@ macro_rules! tuple {
             }
 
             #[inline(always)]
+            fn absorb(&self, into: &mut Self::Acc, other: Self::Acc) {
+                $(self.$index.absorb(&mut into.$index, other.$index);)*
+            }
+
+            #[inline(always)]
             fn result(&self, acc: &Self::Acc) -> Self::Out {
                 ($(self.$index.result(&acc.$index),)*)
             }

@@ -88,7 +88,11 @@ impl<K: Key> DeadlineQueue<K> {
     /// it.
     pub fn first_until(&mut self, now: i64) -> Option<PeekMut<'_, Deadline<K>>> {
         let is_burst = (MANY_ENTRIES..BURST_SHARE * self.burst).contains(&self.heap.len());
-        if is_burst || !self.sorted.is_empty() {
+        // One distant deadline in `sorted` must not leave all later bursts to the heap.
+        if is_burst && self.heap.len() > self.sorted.len() {
+            self.sort_all();
+        }
+        if !self.sorted.is_empty() {
             self.take_from_sorted();
         }
 
@@ -97,13 +101,17 @@ impl<K: Key> DeadlineQueue<K> {
         first
     }
 
+    #[cold]
+    fn sort_all(&mut self) {
+        let mut all = std::mem::take(&mut self.heap).into_vec();
+        all.append(&mut self.sorted);
+        all.sort_unstable();
+        self.sorted = all;
+    }
+
     /// Makes sure that the heap has the earliest entry.
     #[inline(never)]
     fn take_from_sorted(&mut self) {
-        if self.sorted.is_empty() {
-            self.sorted = std::mem::take(&mut self.heap).into_vec();
-            self.sorted.sort_unstable();
-        }
         if let Some(first) = self.sorted.pop_if(|first| Some(&*first) > self.heap.peek()) {
             self.heap.push(first);
         }
@@ -154,5 +162,24 @@ impl<K: Key> DeadlineQueue<K> {
             }
         }
         Ok(rebuild)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_burst_is_sorted_although_a_distant_deadline_stays() {
+        let mut queue = DeadlineQueue::default();
+        queue.push(i64::MAX, 0, ()).unwrap();
+
+        for start in [0, 100] {
+            (0..50).for_each(|n| queue.push(start + n * 7 % 50, 0, ()).unwrap());
+            for at in start..start + 50 {
+                assert_eq!(PeekMut::pop(queue.first_until(start + 50).unwrap()).at, at);
+                assert!(at < start + 10 || queue.heap.len() <= 1);
+            }
+        }
     }
 }

@@ -80,7 +80,7 @@ where
     }
 
     fn merge(&self, into: &mut A::Acc, other: A::Acc) {
-        self.0.merge(into, &other);
+        self.0.absorb(into, other);
     }
 
     fn fire<C: Collector<Self::Out>>(
@@ -208,7 +208,13 @@ where
     }
 
     fn merge(&self, into: &mut Elements<T>, mut other: Elements<T>) {
-        into.append(&mut other);
+        if other.len() <= into.len() {
+            return into.append(&mut other);
+        }
+
+        // A long session must not be copied for each earlier record that joins it.
+        let earlier = std::mem::replace(into, other);
+        earlier.into_iter().rev().for_each(|element| into.push_front(element));
     }
 
     fn fire<C: Collector<P::Out>>(

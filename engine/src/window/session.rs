@@ -138,7 +138,7 @@ where
                 (KeySessions::new(only), Inserted { at: Position::FIRST, swallowed: None })
             }
             Some(known) => {
-                let merge = |into: &mut A::Acc, other: &A::Acc| aggregator.merge(into, other);
+                let merge = |into: &mut A::Acc, other| aggregator.absorb(into, other);
                 known.insert(window, gone, || aggregator.create(), merge)
             }
         };
@@ -213,7 +213,7 @@ where
         let mut budget = EmitBudget::default();
         while let Some(mut entry) = self.due.first_until(now) {
             let found = self.sessions.get_mut(entry.hash, &entry.key)?.and_then(|sessions| {
-                sessions.find_due(entry.at).map(|position| (sessions, position))
+                sessions.find_due(entry.at, self.lateness).map(|position| (sessions, position))
             });
             let Some((sessions, position)) = found else {
                 // A session that has merged or got another deadline left this entry behind.
@@ -261,7 +261,7 @@ where
         let mut budget = EmitBudget::default();
         while let Some(Deadline { at, hash, key }) = self.due.pop_spilled(now)? {
             while let Some(sessions) = self.sessions.get_mut(hash, &key)?
-                && let Some(position) = sessions.find_due(at)
+                && let Some(position) = sessions.find_due(at, self.lateness)
             {
                 let session = sessions.at(position);
                 let (next, fires) = session.comes_due(at, self.lateness);

@@ -49,9 +49,9 @@ impl<A> LiveSession<A> {
     }
 
     /// Merges the next session into this one.
-    fn merge(&mut self, next: &LiveSession<A>, merge: impl Fn(&mut A, &A)) {
-        merge(&mut self.acc, &next.acc);
+    fn merge(&mut self, next: LiveSession<A>, merge: impl Fn(&mut A, A)) {
         self.extend(next.window());
+        merge(&mut self.acc, next.acc);
         // Both deadlines are in the queue. The earlier one may be too early, but never too late.
         self.due = self.due.min(next.due);
         self.fired |= next.fired;
@@ -136,7 +136,7 @@ impl<A> KeySessions<A> {
         window: TimeWindow,
         gone: i64,
         make: impl FnOnce() -> A,
-        merge: impl Fn(&mut A, &A),
+        merge: impl Fn(&mut A, A),
     ) -> (Self, Inserted) {
         let mut list = self.earlier;
         list.push_back(self.last);
@@ -146,7 +146,7 @@ impl<A> KeySessions<A> {
                 let mut swallowed = 0;
                 while list.get(list.next(at)).is_some_and(|next| next.start <= window.end.0) {
                     let next = list.remove(list.next(at)).expect("it was just seen");
-                    list.get_mut(at).expect("it is touched").merge(&next, &merge);
+                    list.get_mut(at).expect("it is touched").merge(next, &merge);
                     swallowed += 1;
                 }
                 list.get_mut(at).expect("it is touched").extend(window);
@@ -175,21 +175,33 @@ impl<A> KeySessions<A> {
     }
 
     /// Returns the position of the session with this deadline.
-    pub fn find_due(&self, due: i64) -> Option<Position> {
-        let mut at = Position::FIRST;
-        while let Some(session) = self.earlier.get(at) {
+    pub fn find_due(&self, due: i64, lateness: i64) -> Option<Position> {
+        let oldest = self.search(Position::FIRST, due.saturating_sub(lateness), due);
+        if oldest.is_some() || lateness == 0 {
+            return oldest;
+        }
+
+        // A busy key may have many sessions in between, which have fired and wait for late records.
+        self.search(self.earlier.partition_point(|session| session.end <= due), due, due)
+    }
+
+    /// Looks for a deadline from a position on, in the sessions that have begun by `begun`.
+    fn search(&self, mut at: Position, begun: i64, due: i64) -> Option<Position> {
+        loop {
+            let session = self.earlier.get(at).unwrap_or(&self.last);
+
             // The deadline of a session that has merged is not found, and a busy key may have many later ones.
-            if session.start > due.saturating_add(1) {
+            if session.start > begun.saturating_add(1) {
                 return None;
             }
             if session.due == due {
                 return Some(at);
             }
+            if std::ptr::eq(session, &self.last) {
+                return None;
+            }
             at = self.earlier.next(at);
         }
-
-        let last = &self.last;
-        (last.start <= due.saturating_add(1) && last.due == due).then_some(at)
     }
 
     /// Returns all sessions in order.
@@ -246,7 +258,7 @@ mod tests {
         let session = |(start, end)| LiveSession::new(window(start, end), 1u32);
         let mut sessions = KeySessions::new(session(windows[0]));
         for (start, end) in &windows[1..] {
-            let merge = |into: &mut u32, other: &u32| *into += other;
+            let merge = |into: &mut u32, other: u32| *into += other;
             sessions = sessions.insert(window(*start, *end), gone, || 1, merge).0;
         }
         sessions.iter().map(|s| (s.start, s.end)).collect()
@@ -266,10 +278,23 @@ mod tests {
     }
 
     #[test]
+    fn deadlines_are_found_on_both_sides_of_the_sessions_that_wait_for_late_records() {
+        const LATENESS: i64 = 100;
+        let mut sessions = KeySessions::new(LiveSession::new(window(0, 5), ()));
+        for start in (10..=110).step_by(10) {
+            sessions.last.comes_due(90, LATENESS);
+            sessions = sessions.insert(window(start, start + 5), 0, || (), |_, _| ()).0;
+        }
+
+        let mut start_of = |due| sessions.find_due(due, LATENESS).map(|at| sessions.at(at).start);
+        assert_eq!([94, 95, 104].map(&mut start_of), [Some(90), None, Some(0)]);
+    }
+
+    #[test]
     fn the_last_session_is_left_for_the_caller_to_remove() {
         let mut sessions = KeySessions::new(LiveSession::new(window(0, 5), ()));
         sessions = sessions.insert(window(10, 15), 0, || (), |_, _| ()).0;
-        assert!(sessions.remove(sessions.find_due(14).unwrap()));
+        assert!(sessions.remove(sessions.find_due(14, 0).unwrap()));
         assert_eq!(sessions.last.start, 0);
         assert!(!sessions.remove(Position::FIRST));
     }

@@ -79,6 +79,18 @@ impl Aggregator<RowChange> for Aggregates {
         }
     }
 
+    fn absorb(&self, into: &mut Self::Acc, mut other: Self::Acc) {
+        // The order of values doesn't matter to these, so the smaller set is the one that is copied.
+        for (_, slot) in self.each_set() {
+            let Some((one, other)) = into.get_mut(slot).zip(other.get_mut(slot)) else { continue };
+            let sets = one.distinct().zip(other.distinct());
+            if sets.is_some_and(|((few, _), (many, _))| few.len() < many.len()) {
+                std::mem::swap(one, other);
+            }
+        }
+        self.merge(into, &other);
+    }
+
     fn result(&self, accumulators: &Self::Acc) -> Vec<Value> {
         self.results(accumulators).collect()
     }

@@ -1,10 +1,11 @@
 //! Tests single sessions, and compares random ones with a simple model.
 
 use super::*;
-use crate::aggregator::Count;
+use crate::aggregator::{Count, distinct, distinct_if, filtered};
 use crate::hash::{DEFAULT_MAX_PARALLELISM, KeyShare};
 use crate::testing::{Attempt, MemorySpill, OperatorHarness};
 use proptest::prelude::*;
+use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -167,6 +168,36 @@ fn merged_sessions_leave_no_deadlines_behind() {
     }
     assert_eq!(h.live, 1);
     assert!(h.due.len() <= 2 * h.live + 64, "{}", h.due.len());
+}
+
+#[test]
+fn a_long_session_is_not_copied_into_each_earlier_record() {
+    thread_local!(static COPIES: Cell<u64> = const { Cell::new(0) });
+
+    #[derive(PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
+    struct Id(i64);
+
+    impl Clone for Id {
+        fn clone(&self) -> Self {
+            COPIES.set(COPIES.get() + 1);
+            Id(self.0)
+        }
+    }
+
+    let id = |record: &(u32, i64)| Id(record.1);
+    let counts =
+        (filtered(|_: &(u32, i64)| true, distinct(id)), distinct_if(|_: &(u32, i64)| [true], id));
+    let windows = SessionWindows::new(Session::event_time(Duration::from_millis(10)), counts);
+    let mut harness = OperatorHarness::keyed(windows, |record: &(u32, i64)| record.0);
+
+    // Every second record opens an earlier session, and the next one closes the gap.
+    for time in (0..1000).map(|n| 10_000 - 8 * (n ^ 1)) {
+        harness.push(time, (1, time)).expect("takes it");
+    }
+    harness.watermark(20_000).expect("fires");
+
+    assert_eq!(harness.values()[0].value, (Some(1000), [1000]));
+    assert!(COPIES.get() <= 2000, "{}", COPIES.get());
 }
 
 #[test]
