@@ -54,6 +54,11 @@ pub(crate) enum CopyError {
     /// Another process has changed or deleted a file at this location.
     #[error("{0} has changed during the copy")]
     Changed(String),
+    /// The log at this location is in a storage that regions share, so only the job may write it.
+    #[error(
+        "the log {0} is missing, short or damaged here; if the mount doesn't just lag, check it with `tidegate checkpoint verify`"
+    )]
+    SharedLog(String),
     /// The order was withdrawn.
     #[error("it was cancelled")]
     Cancelled,
@@ -234,7 +239,7 @@ impl CheckpointCopy<'_> {
             let changed = stored.get(&file.path).map(|(_, changed)| *changed);
             if !self.verify(file, Check { changed, ..check })? {
                 let path = self.storage.location(&file.path);
-                tracing::warn!("the copy {path} is damaged; fetching it again");
+                tracing::warn!("the copy {path} is damaged");
                 missing.push((file, Check::begin()));
             } else if file.grows && appends {
                 // An earlier copy may have died between its write and its sync.
@@ -247,7 +252,7 @@ impl CheckpointCopy<'_> {
             && self.storage.can_append()
             && let Some((log, _)) = missing.iter().find(|(file, _)| file.grows)
         {
-            return Err(CopyError::Changed(self.storage.location(&log.path)));
+            return Err(CopyError::SharedLog(self.storage.location(&log.path)));
         }
 
         let lacking = missing.iter().map(|(file, check)| file.length - check.bytes.length);

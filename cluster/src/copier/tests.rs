@@ -276,7 +276,7 @@ fn a_log_in_a_storage_that_regions_share_is_never_replaced() {
     publish(&*folders.origin, &metadata).expect("it is new");
 
     // A mount may not show the file yet, or an earlier length, or stale bytes.
-    assert!(matches!(folders.copy(1, &[]), Err(CopyError::Changed(_))));
+    assert!(matches!(folders.copy(1, &[]), Err(CopyError::SharedLog(_))));
     for (byte, length, is_copied) in [(1, 60, false), (0, 150, false), (1, 150, true)] {
         folders.origin.write(LOG, &[&vec![byte; length]]).expect("it is replaced");
         assert_eq!(folders.copy(1, &[]).is_ok(), is_copied);

@@ -153,7 +153,7 @@ fn written_by(writer: &str) -> String {
 
 fn shared_log(path: &str) -> &'static str {
     if path.ends_with(super::log::SUFFIX) {
-        ". Older checkpoints may share this log, so check them with `tidegate checkpoint verify`"
+        ". Older checkpoints may share this log, so run `tidegate checkpoint verify` on the folder of one before you restore it"
     } else {
         ""
     }

@@ -45,7 +45,8 @@ impl FilesIndex {
         self.format == log::FORMAT
     }
 
-    pub(super) fn has_log(&self) -> bool {
+    /// Returns `true` if some of the files are a log of changes.
+    pub fn has_log(&self) -> bool {
         self.log_files().next().is_some()
     }
 

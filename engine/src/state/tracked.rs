@@ -5,6 +5,7 @@
 
 use super::BackedTable;
 use crate::checkpoint::codec::encode_into;
+use crate::checkpoint::schema::has_interior_mutability;
 use crate::checkpoint::{CheckpointedState, EncodedEntries, Key, KeyedSection, StateValue};
 use crate::error::Result;
 use crate::hash::key_hash;
@@ -35,7 +36,7 @@ struct ChangeSnapshot<K> {
 /// A table and its changed keys. Its methods are `cold`, so that tables without a handover stay as fast as they are.
 pub(super) struct Tracked<K, V> {
     pub table: BackedTable<K, V>,
-    /// `None` after too many changes.
+    /// `None` after too many changes, and for values that may change while they are only read.
     changed: Option<Keys<K>>,
     snapshot: Option<ChangeSnapshot<K>>,
     /// `true` once a checkpoint has had only the changes.
@@ -44,7 +45,10 @@ pub(super) struct Tracked<K, V> {
 
 impl<K: Key, V: StateValue> Tracked<K, V> {
     pub fn new(table: BackedTable<K, V>) -> Self {
-        Tracked { table, changed: Some(Keys::default()), snapshot: None, has_saved_changes: false }
+        // A table that spills misses such changes in any checkpoint.
+        let sees_changes = table.spills() || !has_interior_mutability::<V>();
+        let changed = sees_changes.then(Keys::default);
+        Tracked { table, changed, snapshot: None, has_saved_changes: false }
     }
 
     /// Remembers a key, and returns the table in which it is about to change.
@@ -129,7 +133,7 @@ impl<K: Key, V: StateValue> Tracked<K, V> {
         }
     }
 
-    /// Starts a snapshot of the changes. Returns `false` after too many of them.
+    /// Starts a snapshot of the changes. Returns `false` if they are not known.
     pub fn start_changes(&mut self, restarts: bool) -> bool {
         let Some(changed) = &mut self.changed else {
             return false;

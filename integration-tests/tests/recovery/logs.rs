@@ -287,6 +287,30 @@ fn a_resting_job_replaces_a_log_that_was_deleted() {
 }
 
 #[test]
+fn a_resting_job_replaces_a_log_that_was_cut_short() {
+    let folder = Folder::new();
+    folder.fail_at(30, RUN);
+    let resting = folder.start(Run { ration: 0, ..RUN }, &Collect::new());
+    until("logs of this run", || resting.telemetry().checkpoints.latest().counts.completed > 2);
+
+    // The job may delete a checkpoint while it is read.
+    let storage = LocalStorage::new(folder.checkpoints());
+    let first_log = || Some(latest(&storage).ok()?.metadata.shared.first()?.path.clone());
+    let mut cut = None;
+    until("a log", || {
+        cut = first_log();
+        cut.is_some()
+    });
+    fs::write(folder.checkpoints().join(cut.as_ref().expect("it was found")), "")
+        .expect("it is cut");
+
+    until("new logs", || first_log().is_some_and(|log| Some(log) != cut));
+    resting.cancel();
+    resting.wait().expect_err("it was cancelled");
+    folder.assert_ends_well(Run { fails_at: 0, ..RUN });
+}
+
+#[test]
 fn golden_logs_resume() {
     for (name, spills) in [("memory", false), ("rocksdb", true)] {
         let stored = root().join("integration-tests/tests/golden/logs").join(name);

@@ -61,6 +61,7 @@
       {checkpoints.counts.completed} complete, {checkpoints.counts.failed} failed, {checkpoints.counts.restored} restored.
       {#if running}
         Number {running.id} runs for {duration(running.lasts_ms)}: {running.acknowledged} of {running.subtasks} subtasks have acknowledged it.
+        {#if running.acknowledged === running.subtasks}It is complete once it is recorded, and in a protected job also copied.{/if}
       {/if}
       Choose one to see where its time went.
     </p>

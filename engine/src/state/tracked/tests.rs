@@ -114,3 +114,12 @@ proptest! {
         prop_assert_eq!(run(table, &ops), Ok(()));
     }
 }
+
+#[test]
+fn values_that_can_change_while_they_are_read_are_saved_whole() {
+    let mut plain = Tracked::new(BackedTable::<u8, u32>::default());
+    assert!(plain.start_changes(false));
+
+    let mut cells = Tracked::new(BackedTable::<u8, std::cell::Cell<u32>>::default());
+    assert!(!cells.start_changes(false));
+}

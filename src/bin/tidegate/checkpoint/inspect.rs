@@ -150,12 +150,15 @@ fn groups(indexes: &[&StateIndex]) -> (String, String) {
             1 => "in 1 shared file".to_owned(),
             files => format!("in {files} shared files"),
         };
-        let formats = indexes.iter().find_map(|state| match &state.data {
-            DataIndex::Files { index, .. } => Some(index.format.as_str()),
+        let first = indexes.iter().find_map(|state| match &state.data {
+            DataIndex::Files { index, .. } => Some(index),
             _ => None,
         });
-        let text = match formats {
-            Some(format) => format!("{text} ({format})"),
+        let text = match first {
+            Some(index) if index.has_log() && !index.is_only_log() => {
+                format!("{text} ({} and a log of changes)", index.format)
+            }
+            Some(index) => format!("{text} ({})", index.format),
             None => text,
         };
         return (String::new(), text);

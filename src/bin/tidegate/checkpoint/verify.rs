@@ -77,7 +77,7 @@ pub(super) fn verify(all: &[Found], as_json: bool) -> Result<Report, CheckpointE
         let unknown: Vec<Value> = unknown.iter().map(UnknownTypes::to_json).collect();
         pretty(&json!({
             "good": good, "complete": complete, "incomplete": incomplete, "files": files,
-            "unknown_types": unknown,
+            "unknown_types": unknown, "all_deleted": has_lost_all,
             "without_parameters": without_parameters,
         }))
     } else {
