@@ -76,8 +76,10 @@ class Edits(unittest.TestCase):
             INSERT INTO f SELECT * FROM g; INSERT INTO p SELECT a FROM g;"""
         stopped = run_until(text, ["+I["])
 
-        edited = attempt(text.replace("BY (a)", "BY (b)"), f"--restore={stopped}", f"--checkpoint-dir={folder()}")
-        self.assertIn("'into f in folders by a'", edited.stderr)
+        # The rows that wait in the savepoint would be lost, so not even this option allows the edit.
+        options = [f"--restore={stopped}", f"--checkpoint-dir={folder()}", "--allow-non-restored-state"]
+        edited = attempt(text.replace("BY (a)", "BY (b)"), *options)
+        self.assertIn("its layout was PARTITIONED BY (a) and is PARTITIONED BY (b) now", edited.stderr)
         flat = attempt(text.replace("PARTITIONED BY (a)", ""), f"--restore={stopped}", f"--checkpoint-dir={folder()}")
         self.assertIn("partition it as before", flat.stderr)
 

@@ -141,12 +141,7 @@ impl<'a> Builder<'a> {
             on_error: self.settings.on_error(),
         }
         .start()?;
-        // Files of two layouts can't be read as one table, so saved state fits only its own.
-        let folders = match table.partitions() {
-            columns @ [_, ..] if has_folders => format!(" in folders by {}", columns.join(", ")),
-            _ => String::new(),
-        };
-        sink.name(&name).uid(&format!("{}{name}{folders}", self.prefix));
+        sink.name(&name).uid(&format!("{}{name}", self.prefix));
         Ok(())
     }
 

@@ -4,7 +4,7 @@ use super::partition::set_parallelism;
 use super::stream::{DataStream, GraphPosition};
 use super::upstream::{StageFactory, Upstream};
 use crate::build::BuildContext;
-use crate::checkpoint::RestoredJob;
+use crate::checkpoint::{RestoredJob, StateParameters};
 use crate::copies::Role;
 use crate::error::{Error, Result};
 use crate::graph::{JobGraph, OperatorId, SINK_KIND};
@@ -126,6 +126,17 @@ impl SinkHandle {
     #[doc(hidden)]
     pub fn hidden(self) -> Self {
         self.graph.edit(|g| g.operator_mut(self.position.operator).is_hidden = true);
+        self
+    }
+
+    /// Adds parameters that the sink itself can't know, such as the meaning of a function that it was given.
+    #[doc(hidden)]
+    pub fn with_parameters(self, more: StateParameters) -> Self {
+        let operator = self.position.operator;
+        self.graph.edit(|g| {
+            let all = g.resumption.parameters_of(operator).and(more);
+            g.resumption.add_parameters(operator, all);
+        });
         self
     }
 

@@ -61,6 +61,8 @@ struct Parameter {
     accepts: Accepts,
     /// Set for a parameter that is [inherited](StateParameters::inherited).
     value_if_missing: Option<String>,
+    /// The value to compare with if a checkpoint lacks the parameter.
+    assumed: Option<&'static str>,
 }
 
 impl StateParameters {
@@ -87,6 +89,7 @@ impl StateParameters {
             value: value.to_string(),
             accepts: Arc::new(accepts),
             value_if_missing: None,
+            assumed: None,
         });
         self
     }
@@ -100,6 +103,15 @@ impl StateParameters {
             added.value_if_missing = Some(value_if_missing.to_owned());
         }
         all
+    }
+
+    /// Says which value the last parameter had in the versions that didn't save it.
+    #[doc(hidden)]
+    pub fn assuming(mut self, earlier_value: &'static str) -> Self {
+        if let Some(last) = self.parameters.last_mut() {
+            last.assumed = Some(earlier_value);
+        }
+        self
     }
 
     /// Gives the last parameter a clearer name in messages. Its stored name must stay, or it wouldn't be compared.
@@ -202,8 +214,8 @@ impl StateParameters {
 
         self.parameters
             .iter()
-            .filter_map(|Parameter { name, label, value, accepts, .. }| {
-                let saved = saved.get(name)?;
+            .filter_map(|Parameter { name, label, value, accepts, assumed, .. }| {
+                let saved = saved.get(name).map(String::as_str).or(*assumed)?;
                 let name = label.unwrap_or(name);
                 let fits = saved == value || accepts(saved);
                 (!fits).then(|| format!("its {name} was {saved} and is {value} now"))

@@ -17,6 +17,11 @@ pub(crate) struct Resumption {
 }
 
 impl Resumption {
+    /// Returns the parameters of an operator so far.
+    pub fn parameters_of(&self, operator: OperatorId) -> StateParameters {
+        self.parameters.get(&operator).cloned().unwrap_or_default()
+    }
+
     /// Adds parameters of an operator. An adapter may share its id.
     pub fn add_parameters(&mut self, operator: OperatorId, parameters: StateParameters) {
         if !parameters.to_saved().is_empty() {
@@ -80,7 +85,7 @@ impl Resumption {
         restored: &RestoredJob,
     ) -> Option<String> {
         let uid = graph.uid(operator);
-        let parameters = self.parameters.get(&operator).cloned().unwrap_or_default();
+        let parameters = self.parameters_of(operator);
         if restored.drops_state_of(&uid, &parameters) {
             return None;
         }

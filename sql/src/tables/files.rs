@@ -15,6 +15,7 @@ use crate::row::text::{self, Style};
 use crate::row::types;
 use arrow::datatypes::{DataType, Fields};
 use std::path::{Path, PathBuf};
+use tidegate::operator::StateParameters;
 use tidegate::prelude::*;
 use tidegate::stream::SinkHandle;
 use tidegate_connectors::files::{self, Paths};
@@ -361,7 +362,7 @@ impl TableConnector for Files {
         };
         let records = sink::records(rows, layout);
 
-        Ok(match format.kind {
+        let sink = match format.kind {
             Kind::Csv => {
                 let sink = FileSink::csv(path)
                     .header(format.has_header.unwrap_or(false))
@@ -395,8 +396,19 @@ impl TableConnector for Files {
                 self.add_sink(records, sink, folders)
             }
             _ => self.add_sink(records, FileSink::json_lines(path), folders),
-        })
+        };
+        Ok(sink.with_parameters(layout_of(partitions)))
     }
+}
+
+/// Files of two layouts can't be read as one table, so saved state fits only its own. Version 0.1.1 wrote no folders.
+fn layout_of(partitions: &[String]) -> StateParameters {
+    const FLAT: &str = "flat";
+    let layout = match partitions {
+        [] => FLAT.to_owned(),
+        columns => format!("PARTITIONED BY ({})", columns.join(", ")),
+    };
+    StateParameters::default().fixed("layout", layout).assuming(FLAT)
 }
 
 /// Returns the columns that files have, if their folders have the `partitions`.
