@@ -1,4 +1,4 @@
-"""Random queries over random changes give DuckDB's rows, through a kill, a rescale and an edit.
+"""Random queries give DuckDB's rows through a kill and a rescale. Those over random changes are edited too.
 
 One job runs a round of queries. QUERIES and SEED in the environment choose other rounds than the one of each run.
 """
@@ -12,12 +12,14 @@ import unittest
 from collections import Counter
 from dataclasses import dataclass
 
-from engines import ROOT, SQL, folder, saved, wait_until
+from engines import ROOT, SQL, applied, counted, files, folder, run_through_kill, saved, wait_until
 from random_queries import Hole, Query, random_query
 from random_tables import COLUMNS, FIRST_MARK, Broker, Row, Sources, Table, Target, read_all
+from random_times import Chain, Input
 from test_connectors import sql
 
 QUERIES_OF_A_ROUND = 20
+CHAINS_OF_A_ROUND = 10
 
 # Each round begins with what chance finds too rarely: a copy, a new last condition, and a column that wasn't stored.
 FIRST_QUERIES = [
@@ -184,13 +186,38 @@ class Round:
         self.broker.clean()
 
 
+def faults_in_event_time(seed: int) -> list[str]:
+    dice = random.Random(seed)
+    rows = Input(dice)
+    outputs = {Chain(f"q{number}", dice): folder() for number in range(CHAINS_OF_A_ROUND)}
+
+    lines = [rows.declarations()]
+    for chain, output in outputs.items():
+        lines += [*chain.ours, f"CREATE TABLE {chain.name} (k BIGINT, v BIGINT) {files(output, 'debezium-json')}"]
+        lines += [f"INSERT INTO {chain.name} {chain.query};"]
+    run_through_kill("\n".join(lines), 100, f"--state-backend={dice.choice(['memory', 'rocksdb'])}")
+
+    oracle = rows.oracle()
+    faults = []
+    for chain, output in outputs.items():
+        expected = counted(oracle.execute(" ".join([*chain.theirs, chain.query])).fetchall())
+        found = applied(output)
+        if found != expected:
+            faults += [*chain.ours, f"  in {rows.zone} lacks {expected - found}", f"  and adds {found - expected}"]
+    return faults
+
+
+def seeds() -> range:
+    first = int(os.environ.get("SEED") or 1)
+    rounds = -(-int(os.environ.get("QUERIES") or QUERIES_OF_A_ROUND) // QUERIES_OF_A_ROUND)
+    return range(first, first + rounds)
+
+
 class Chaos(unittest.TestCase):
     def test_targets_equal_their_queries(self) -> None:
-        first_seed = int(os.environ.get("SEED") or 1)
-        rounds = -(-int(os.environ.get("QUERIES") or QUERIES_OF_A_ROUND) // QUERIES_OF_A_ROUND)
         counts: Counter[str] = Counter()
 
-        for seed in range(first_seed, first_seed + rounds):
+        for seed in seeds():
             with self.subTest(f"make chaos-sql QUERIES={QUERIES_OF_A_ROUND} SEED={seed}"):
                 one = Round(seed, counts)
                 try:
@@ -199,3 +226,10 @@ class Chaos(unittest.TestCase):
                     one.clean()
                 self.assertFalse(faults, "\n" + "\n".join(faults))
         print(", ".join(f"{count:,} {what}" for what, count in sorted(counts.items())))
+
+    def test_steps_in_event_time_equal_duckdb_behind_each_other(self) -> None:
+        for seed in seeds():
+            with self.subTest(f"make chaos-sql QUERIES={QUERIES_OF_A_ROUND} SEED={seed}"):
+                faults = faults_in_event_time(seed)
+                self.assertFalse(faults, "\n" + "\n".join(faults))
+        print(f"{len(seeds()) * CHAINS_OF_A_ROUND:,} queries in event time")

@@ -1,7 +1,7 @@
 //! Builds the job of a plan with the public API. Each step takes and returns a boxed stream, so it is compiled once.
 
 use super::functions::{Buckets, Silences, Stamp};
-use super::plan::{Aligned, Form, Row, Step};
+use super::plan::{Aligned, Form, Partner, Row, Step};
 use std::convert::Infallible;
 use tidegate::prelude::*;
 use tidegate::stream::AsyncSettings;
@@ -13,6 +13,7 @@ use tidegate::window::{
 
 type Rows = DataStream<Row>;
 type Sums = DataStream<Windowed<u8, i64>>;
+type Ranked = DataStream<Change<(u8, u32), Row>>;
 
 pub fn ms(millis: i64) -> Duration {
     Duration::from_millis(millis.unsigned_abs())
@@ -21,6 +22,9 @@ pub fn ms(millis: i64) -> Duration {
 pub fn add_step(rows: Rows, step: Step) -> Rows {
     let results = match step {
         Step::Windows(windows, form) => windows_in(form, rows, aligned(windows)),
+        Step::LocalWindows(size) => {
+            to_rows(window_sums(rows, Tumbling::event_time(ms(size)).in_zone("Asia/Kolkata")))
+        }
         Step::Sessions { gap, keeps_records } => sessions(rows, gap, keeps_records),
         Step::Totals { windows, is_keyed, is_early } => {
             totals(rows, aligned(windows), is_keyed, is_early)
@@ -62,7 +66,7 @@ pub fn add_step(rows: Rows, step: Step) -> Rows {
                 .map(|(row, value)| Row { value, ..row })
                 .boxed()
         }
-        Step::Table { is_top, is_joined } => return table(rows, is_top, is_joined),
+        Step::Table { is_top, partner } => return table(rows, is_top, partner),
     };
     results.operate("stamp", Stamp).boxed()
 }
@@ -207,7 +211,16 @@ fn join(rows: Rows, step: Step) -> Rows {
         Step::IntervalJoin { lower, upper } => {
             left.interval_join(right).between(lower, upper).map(pair).boxed()
         }
-        Step::OuterIntervalJoin { lower, upper } => left
+        Step::OuterIntervalJoin { lower, upper, is_full: true } => left
+            .interval_join(right)
+            .between(lower, upper)
+            .full_outer()
+            .map(move |a, b| match (a, b) {
+                (Some(a), Some(b)) => pair(a, b),
+                _ => *a.or(b).expect("a result has a side"),
+            })
+            .boxed(),
+        Step::OuterIntervalJoin { lower, upper, .. } => left
             .interval_join(right)
             .between(lower, upper)
             .left_outer()
@@ -223,9 +236,9 @@ fn join(rows: Rows, step: Step) -> Rows {
     }
 }
 
-fn table(rows: Rows, is_top: bool, is_joined: bool) -> Rows {
+fn table(rows: Rows, is_top: bool, partner: Partner) -> Rows {
     let (rows, others) = rows.fork();
-    let mut changes = if is_top {
+    let changes = if is_top {
         rows.key_by(key).top(2, value).boxed()
     } else {
         // A function that keeps the old rows, though the engine can't know.
@@ -237,18 +250,7 @@ fn table(rows: Rows, is_top: bool, is_joined: bool) -> Rows {
         rows.map(by_time).key_by(key).latest().map(ranked).boxed()
     };
 
-    if is_joined {
-        let joined = changes
-            .join_table(others.key_by(key).aggregate(sum(value)))
-            .on(|row| (row.value % 5) as u8);
-        changes = joined
-            .left_outer()
-            .map(|row, sum| Row { value: row.value + sum.unwrap_or(&0), ..*row });
-    } else {
-        others.sink("unused", BlackHole);
-    }
-
-    changes
+    with_partner(changes, others, partner)
         .group_by(|row| (row.value % 3) as u8)
         .aggregate(sum(value))
         .map(|sum| Row {
@@ -257,4 +259,28 @@ fn table(rows: Rows, is_top: bool, is_joined: bool) -> Rows {
             value: sum.after.unwrap_or(0) - sum.before.unwrap_or(0),
         })
         .boxed()
+}
+
+fn with_partner(changes: Ranked, others: Rows, partner: Partner) -> Ranked {
+    let add = |row: &Row, sum: Option<&i64>| Row { value: row.value + sum.unwrap_or(&0), ..*row };
+
+    match partner {
+        Partner::None => {
+            others.sink("unused", BlackHole);
+            changes
+        }
+        Partner::ForeignKey => {
+            let sums = others.key_by(key).aggregate(sum(value));
+            changes.join_table(sums).on(|row| (row.value % 5) as u8).left_outer().map(add)
+        }
+        Partner::SameKey => {
+            let sums = others.key_by(|row| (row.key, 1)).aggregate(sum(value));
+            // A sum may arrive before its row.
+            let missing = Row { at: 0, key: 0, value: 0 };
+            changes
+                .join_table(sums)
+                .full_outer()
+                .map(move |row, sum| add(row.unwrap_or(&missing), sum))
+        }
+    }
 }

@@ -1,7 +1,10 @@
 //! The answer of each step, from all of its input at once. It shares no code with the engine.
 
-use super::plan::{Aligned, Form, MAX_ROWS, Plan, Row, Step};
+use super::plan::{Aligned, Form, MAX_ROWS, Partner, Plan, Row, Step};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// The milliseconds by which the clocks of India are ahead.
+const INDIA: i64 = 19_800_000;
 
 /// Returns `true` if the job must not start.
 pub fn is_refused(plan: &Plan) -> bool {
@@ -12,11 +15,11 @@ pub fn is_small(plan: &Plan) -> bool {
     let small = |rows: Vec<Row>, step: &Step| {
         Some(apply(*step, &rows)).filter(|rows| rows.len() <= MAX_ROWS)
     };
-    plan.steps.iter().try_fold(plan.partitions.concat(), small).is_some()
+    plan.steps.iter().try_fold(plan.input(), small).is_some()
 }
 
 pub fn answer(plan: &Plan) -> Vec<Row> {
-    let rows = plan.steps.iter().fold(plan.partitions.concat(), |rows, step| apply(*step, &rows));
+    let rows = plan.steps.iter().fold(plan.input(), |rows, step| apply(*step, &rows));
     comparable(plan, rows)
 }
 
@@ -51,6 +54,9 @@ fn apply(step: Step, rows: &[Row]) -> Vec<Row> {
                 .collect()
         }
         Step::Windows(windows, _) => window_sums(windows, rows),
+        Step::LocalWindows(size) => {
+            shifted(&window_sums(tumbling(size), &shifted(rows, INDIA)), -INDIA)
+        }
         Step::Sessions { gap, .. } => sessions(gap, rows),
         Step::Totals { windows, is_keyed, .. } => {
             regroup(&window_sums(windows, rows), |key| if is_keyed { key % 2 } else { 0 })
@@ -93,14 +99,20 @@ fn apply(step: Step, rows: &[Row]) -> Vec<Row> {
             rows.iter().map(|row| Row { key: (row.value % 5) as u8, ..*row }).collect()
         }
         Step::Over(span) => frames(span, rows),
-        Step::OuterIntervalJoin { lower, upper } => outer_join(lower, upper, rows),
-        Step::Table { is_top, is_joined } => return table(is_top, is_joined, rows),
+        Step::OuterIntervalJoin { lower, upper, is_full } => {
+            outer_join(lower, upper, is_full, rows)
+        }
+        Step::Table { is_top, partner } => return table(is_top, partner, rows),
     };
     results.into_iter().map(|row| Row { value: row.value % 1000, ..row }).collect()
 }
 
 fn tumbling(size: i64) -> Aligned {
     Aligned::Sliding { size, slide: size }
+}
+
+fn shifted(rows: &[Row], millis: i64) -> Vec<Row> {
+    rows.iter().map(|row| Row { at: row.at + millis, ..*row }).collect()
 }
 
 /// Adds the values of each key and time.
@@ -171,32 +183,36 @@ fn frames(span: Option<i64>, rows: &[Row]) -> Vec<Row> {
     rows.iter().map(with_sum).collect()
 }
 
-fn outer_join(lower: i64, upper: i64, rows: &[Row]) -> Vec<Row> {
-    let has_partner = |a: &Row| {
-        rows.iter()
-            .any(|b| b.value % 2 == 1 && b.key == a.key && (lower..=upper).contains(&(b.at - a.at)))
-    };
-    let alone = rows.iter().filter(|a| a.value % 2 == 0 && !has_partner(a));
-    alone
-        .map(|a| Row { at: a.at + upper.max(0), ..*a })
-        .chain(apply(Step::IntervalJoin { lower, upper }, rows))
-        .collect()
+fn outer_join(lower: i64, upper: i64, is_full: bool, rows: &[Row]) -> Vec<Row> {
+    let (left, right): (Vec<Row>, Vec<Row>) = rows.iter().partition(|row| row.value % 2 == 0);
+    let is_pair = |a: &Row, b: &Row| a.key == b.key && (lower..=upper).contains(&(b.at - a.at));
+    let mut results = apply(Step::IntervalJoin { lower, upper }, rows);
+
+    let alone = left.iter().filter(|a| !right.iter().any(|b| is_pair(a, b)));
+    results.extend(alone.map(|a| Row { at: a.at + upper.max(0), ..*a }));
+    if is_full {
+        let alone = right.iter().filter(|b| !left.iter().any(|a| is_pair(a, b)));
+        results.extend(alone.map(|b| Row { at: b.at - lower.min(0), ..*b }));
+    }
+    results
 }
 
-fn table(is_top: bool, is_joined: bool, rows: &[Row]) -> Vec<Row> {
+fn table(is_top: bool, partner: Partner, rows: &[Row]) -> Vec<Row> {
     let mut scores: BTreeMap<u8, Vec<i64>> = BTreeMap::new();
     for row in rows {
         scores.entry(row.key).or_default().push(if is_top { row.value } else { row.at });
     }
 
-    let best = scores.into_values().flat_map(|mut scores| {
+    let sum_of = |key| rows.iter().filter(|row| row.key == key).map(|row| row.value).sum::<i64>();
+    let mut results = Vec::new();
+    for (key, mut scores) in scores {
         scores.sort_unstable();
-        scores.into_iter().rev().take(if is_top { 2 } else { 1 })
-    });
-    let sum_of = |key| {
-        rows.iter().filter(|row| is_joined && row.key == key).map(|row| row.value).sum::<i64>()
-    };
-    best.map(|score| score + sum_of((score % 5) as u8))
-        .map(|score| Row { at: 0, key: (score % 3) as u8, value: score })
-        .collect()
+        let best = scores.into_iter().rev().take(if is_top { 2 } else { 1 });
+        results.extend(best.enumerate().map(|(place, score)| match partner {
+            Partner::ForeignKey => score + sum_of((score % 5) as u8),
+            Partner::SameKey if place == 0 => score + sum_of(key),
+            _ => score,
+        }));
+    }
+    results.into_iter().map(|score| Row { at: 0, key: (score % 3) as u8, value: score }).collect()
 }

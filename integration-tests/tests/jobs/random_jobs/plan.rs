@@ -56,10 +56,22 @@ pub enum Form {
     Never,
 }
 
+/// The row of another table that a row is joined with. That table has the running sum of each key.
+#[derive(Clone, Copy, Debug)]
+pub enum Partner {
+    None,
+    /// The key that the row's value refers to.
+    ForeignKey,
+    /// Its own key, if it is the best row of that.
+    SameKey,
+}
+
 /// Steps with two inputs fork the stream: even values go left, and odd ones right.
 #[derive(Clone, Copy, Debug)]
 pub enum Step {
     Windows(Aligned, Form),
+    /// Tumbling windows of this size by the clocks of India.
+    LocalWindows(i64),
     Sessions {
         gap: i64,
         keeps_records: bool,
@@ -87,6 +99,7 @@ pub enum Step {
     OuterIntervalJoin {
         lower: i64,
         upper: i64,
+        is_full: bool,
     },
     /// The sum of each record's frame of this time, or of an unbounded one.
     Over(Option<i64>),
@@ -104,8 +117,7 @@ pub enum Step {
     /// The last step only: groups the rows of `latest` or `top`, and emits the difference that each change makes.
     Table {
         is_top: bool,
-        /// Each row also gets the running sum of the key that its value refers to.
-        is_joined: bool,
+        partner: Partner,
     },
 }
 
@@ -113,6 +125,8 @@ pub enum Step {
 pub struct Plan {
     /// An empty partition is quiet.
     pub partitions: Vec<Vec<Row>>,
+    /// Older records, from a source that must end before the partitions are read. Most plans have none.
+    pub archive: Vec<Row>,
     /// `true` if the records pass `async_map` before they get their watermarks.
     pub calls_first: bool,
     pub steps: Vec<Step>,
@@ -124,18 +138,25 @@ impl Plan {
             let mut steps: Vec<_> = (0..dice.usize(2..=5)).map(|_| Step::random(dice)).collect();
             if dice.u8(..4) == 0 {
                 steps.pop();
-                steps.push(Step::Table { is_top: dice.bool(), is_joined: dice.bool() });
+                let partner =
+                    [Partner::None, Partner::ForeignKey, Partner::SameKey][dice.usize(..3)];
+                steps.push(Step::Table { is_top: dice.bool(), partner });
             }
 
             let mut partitions: Vec<_> = (0..dice.usize(1..=3)).map(|_| partition(dice)).collect();
             partitions.extend(vec![Vec::new(); dice.usize(..=2)]);
             dice.shuffle(&mut partitions);
 
-            let plan = Plan { partitions, calls_first: dice.u8(..6) == 0, steps };
+            let archive = if dice.u8(..5) == 0 { archive(dice) } else { Vec::new() };
+            let plan = Plan { partitions, archive, calls_first: dice.u8(..6) == 0, steps };
             if model::is_small(&plan) {
                 return plan;
             }
         }
+    }
+
+    pub fn input(&self) -> Vec<Row> {
+        [self.archive.clone(), self.partitions.concat()].concat()
     }
 
     /// Returns the plans with one step less, or with fewer records.
@@ -151,6 +172,9 @@ impl Plan {
 
         if self.calls_first {
             add(&|plan| plan.calls_first = false);
+        }
+        if !self.archive.is_empty() {
+            add(&|plan| plan.archive.clear());
         }
         for index in 0..self.steps.len() {
             add(&|plan| _ = plan.steps.remove(index));
@@ -175,6 +199,11 @@ fn partition(dice: &mut Rng) -> Vec<Row> {
         Row { at: latest - dice.i64(0..=DISORDER), key: dice.u8(..4), value: dice.i64(0..100) }
     });
     rows.collect()
+}
+
+fn archive(dice: &mut Rng) -> Vec<Row> {
+    let times = (60..95).step_by(dice.usize(1..5));
+    times.map(|at| Row { at, key: dice.u8(..4), value: dice.i64(0..100) }).collect()
 }
 
 impl Aligned {
@@ -209,7 +238,7 @@ impl Step {
         let form = if dice.u8(..50) == 0 { Never } else { forms[dice.usize(..forms.len())] };
         let time = dice.i64(1..12);
 
-        match dice.u8(..21) {
+        match dice.u8(..22) {
             0..=3 => Step::Windows(Aligned::random(dice), form),
             4 | 5 => Step::Sessions { gap: time, keeps_records: dice.bool() },
             6 => Step::Totals {
@@ -226,8 +255,13 @@ impl Step {
             14 => Step::AsOfJoin { max_age: time },
             15 => Step::AsyncMap { is_ordered: dice.bool() },
             16 => Step::Union(time),
-            17 => Step::OuterIntervalJoin { lower: time - 8, upper: time - dice.i64(0..=8) },
+            17 => Step::OuterIntervalJoin {
+                lower: time - 8,
+                upper: time - dice.i64(0..=8),
+                is_full: dice.bool(),
+            },
             18 | 19 => Step::Over(dice.bool().then_some(time)),
+            20 => Step::LocalWindows(time),
             _ => Step::NewKeys { starts_chain: dice.bool() },
         }
     }
@@ -244,6 +278,8 @@ pub struct Settings {
     /// The milliseconds between checkpoints, which may be fewer or more than those of the idle timeout.
     pub checkpoints: Option<u64>,
     pub idle_timeout: u64,
+    /// `true` if quiet partitions follow the clock after that timeout, instead of becoming idle.
+    pub follows_clock: bool,
     pub is_unaligned: bool,
     pub has_rocksdb: bool,
     /// `false` for separate actors. The run after a crash has the opposite.
@@ -266,6 +302,7 @@ impl Settings {
             batch: [1, 16, 1024][dice.usize(..3)],
             checkpoints: [None, Some(5), Some(100)][dice.usize(..3)],
             idle_timeout: 30,
+            follows_clock: dice.u8(..4) == 0,
             is_unaligned: dice.u8(..3) == 0,
             has_rocksdb: dice.u8(..8) == 0,
             is_chained: dice.u8(..4) > 0,

@@ -89,11 +89,7 @@ impl Run {
             Topic { partitions: plan.partitions.clone(), settings, released, read: Arc::default() };
         let output = Gather::default();
 
-        let rows = env.source("topic", topic.clone()).boxed();
-        let rows = if plan.calls_first { call(rows, true) } else { rows };
-        let watermarks = WatermarkStrategy::bounded_out_of_orderness(ms(DISORDER))
-            .idle_after(Duration::from_millis(settings.idle_timeout));
-        let rows = rows.watermarks(watermarks).filter(|row| *row != FAR_FUTURE).boxed();
+        let rows = read(&env, plan, topic.clone());
         let rows = plan.steps.iter().fold(rows, |rows, step| add_step(rows, *step));
         rows.operate("gather", output.clone()).sink("nothing", BlackHole);
 
@@ -141,6 +137,25 @@ impl Run {
             _ => Ok(stats.snapshot().iter().map(|subtask| subtask.late).sum()),
         }
     }
+}
+
+fn read(env: &StreamEnv, plan: &Plan, topic: Topic) -> DataStream<Row> {
+    let watermarks = WatermarkStrategy::bounded_out_of_orderness(ms(DISORDER));
+    let timeout = Duration::from_millis(topic.settings.idle_timeout);
+    let when_quiet = match topic.settings.follows_clock {
+        true => watermarks.clone().follow_clock(timeout),
+        false => watermarks.clone().idle_after(timeout),
+    };
+
+    let rows = env.source("topic", topic).boxed();
+    let rows = if plan.calls_first { call(rows, true) } else { rows };
+    let rows = rows.watermarks(when_quiet).filter(|row| *row != FAR_FUTURE).boxed();
+    if plan.archive.is_empty() {
+        return rows;
+    }
+
+    let archive = Values::timestamped(plan.archive.iter().map(|row| (row.at, *row)));
+    env.source("archive", archive).watermarks(watermarks).followed_by(rows).boxed()
 }
 
 fn environment(settings: Settings, folder: &Path) -> StreamEnv {
