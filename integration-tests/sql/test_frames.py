@@ -16,7 +16,7 @@ from test_scripts import Refusing
 
 COLUMNS = "id BIGINT, k BIGINT, v BIGINT, f DOUBLE, d DECIMAL(8, 2), t TIMESTAMP(3)"
 AGGREGATES = "count(*) OVER w, sum(v) OVER w, min(v) OVER w, max(-id) OVER w, count(DISTINCT v) OVER w, sum(f) FILTER (WHERE v > 9) OVER w"
-BY_PLACE = "first_value(v) OVER w, last_value(v) OVER w, lag(v) OVER w, lag(v, 3, -id) OVER w, row_number() OVER w"
+BY_PLACE = "first_value(v) OVER w, last_value(v IGNORE NULLS) OVER w, lag(v RESPECT NULLS) OVER w, lag(v, 3, -id) OVER w, row_number() OVER w"
 RANKS = "rank() OVER w, dense_rank() OVER w"
 SECONDS = "INTERVAL '20' SECOND"
 
@@ -117,6 +117,7 @@ class Frames(Refusing):
     def test_refusals(self) -> None:
         cases = {
             "SELECT sum(v) OVER (ORDER BY v) FROM e": "needs an ascending ORDER BY",
+            "SELECT rank() OVER (ORDER BY v DESC) FROM e": "limit a ROW_NUMBER()",
             "SELECT lead(v) OVER (ORDER BY t) FROM e": "use LAG in place of LEAD",
             "SELECT lag(v, w) OVER (ORDER BY t) FROM e": "a literal number of rows",
             "SELECT lag() OVER (ORDER BY t) FROM e": "LAG takes a value",

@@ -6,6 +6,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from engines import answer, attempt, counted, files, folder, run, run_through_kill
+from test_edits import run_until
 from test_scripts import Refusing
 
 
@@ -71,7 +72,14 @@ class Generated(Refusing):
             self.assertGreater(len(set(values)), 1)
         self.assertEqual([hours_ago(found["p"]), hours_ago(found["f"])], [{1, 2}, {-2}])
         self.assertEqual([found["a"][0], found["m"][0]], [[7, 7], {"k": True}])
-        self.assertIn("words for harry_potter.spell", attempt(declaration + "SELECT 1").stderr)
+        self.assertIn("words or numbers for harry_potter.spell", attempt(declaration + "SELECT 1").stderr)
+
+        latitudes = columns_of(table("faker", "d DOUBLE", {"d.expression": "#{Address.latitude}"}))["d"]
+        self.assertTrue(0 <= min(latitudes) < max(latitudes) < 90)
+
+    def test_the_first_rows_of_a_slow_table_appear_before_its_end(self) -> None:
+        slow = table("datagen", "n INT", {"n.kind": "sequence", "n.start": "4711", "n.end": "9999"}, 5000)
+        run_until(slow + "SELECT * FROM g WHERE n = 4711", ["n\n4711\n"], "--format=csv", "--source-rate=5")
 
     def test_a_lookup_in_faker_finds_each_key(self) -> None:
         declaration = table("faker", "s STRING, k INT", {"k.expression": "0", "s.expression": "#{Internet.uuid}"})
@@ -85,7 +93,7 @@ class Generated(Refusing):
             table("datagen", "n TINYINT", {"n.kind": "sequence", "n.start": "1", "n.end": "300"}): "a value of TINYINT",
             table("datagen", "a ARRAY<STRING>", {"a.length": "1000000", "a.element.length": "1000000"}): "from 0 to 1",
             table("faker", "n INT", {}): "lacks the option 'fields.n.expression'",
-            table("faker", "n INT", {"n.expression": "#{Name.firstName}"}): "not a valid INT",
+            table("faker", "n INT", {"n.expression": "#{Internet.url}"}): "not a valid INT",
             table("faker", "s STRING", {"s.expression": "#{regexify '(a{9999}){9999}'}"}): "at most",
             table("faker", "t TIMESTAMP", {"t.expression": "#{date.past '1','2','DAYS'}"}): "greatest distance",
         }

@@ -66,6 +66,12 @@ class Settings(Refusing):
         self.assert_refused({f"{start} CREATE TABLE c (n INT PRIMARY KEY) WITH ({log}); SELECT * FROM c": "'c' would lose"})
         self.assert_refused({f"{start} SELECT 1": "all processes share"}, "--workers=1")
 
+    def test_a_setting_after_a_query_gets_a_warning(self) -> None:
+        for setting in ["table.exec.state.ttl = 1s", "execution.runtime-mode = batch"]:
+            ended = attempt(f"SET execution.runtime-mode = streaming; SELECT 1; SET {setting}; SELECT 2", "--check")
+            self.assertEqual(ended.returncode, 0)
+            self.assertIn("also applies to the queries before its SET", ended.stderr)
+
     def test_what_would_change_answers_is_refused(self) -> None:
         def reading(options: str) -> str:
             return f"CREATE TABLE k (s STRING) WITH ({TOPIC}, {options}); SELECT * FROM k"
@@ -82,6 +88,8 @@ class Settings(Refusing):
             "SET pipeline.name = x\nSELECT 1": "then a semicolon",
             "SET table.local-time-zone = Mars; SELECT 1": "America/New_York",
             "SELECT 1; SET table.local-time-zone = CET": "only one time zone",
+            "SET table.exec.state.ttl = 7d; SELECT 1; SET table.exec.state.ttl = 1s; SELECT 2": "only one 'table.exec.state.ttl'",
+            "SELECT first_value(1) RESPECT NULLS OVER ()": "FIRST_VALUE doesn't take RESPECT NULLS",
             reading("'value.format' = 'csv', 'value.csv.quote-character' = '|'"): "read the lines as 'raw'",
             reading("'format' = 'raw', 'raw.charset' = 'GBK'"): "DECODE",
             reading("'format' = 'raw', 'properties.ssl.truststore.location' = 'a.jks'"): "keytool",

@@ -7,13 +7,15 @@ use crate::row::{Row, RowChange, Value};
 use crate::tables::source::Stop;
 use arrow::datatypes::Fields;
 use serde::Serialize;
-use tidegate::operator::{Operator, StateVisitor};
+use tidegate::operator::{Operator, Signal, StateVisitor};
 use tidegate::prelude::*;
 use tidegate_connectors::files::CsvOut;
 use unicode_width::UnicodeWidthStr;
 
 /// The rows of an answer that ends are printed in pages, the first of which sets the widths of the columns.
 const PAGE_ROWS: usize = 10_000;
+/// The longest time for which the rows of a slow table wait for their page to fill.
+const PAGE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A longer value doesn't widen its whole column.
 const MAX_WIDTH: usize = 80;
 
@@ -48,6 +50,7 @@ pub struct Printer {
     limit: Option<(usize, Stop)>,
     /// The cells of the lines that haven't been printed.
     page: Vec<Vec<String>>,
+    page_deadline: Option<Timestamp>,
     header: Option<Vec<String>>,
     widths: Vec<usize>,
 }
@@ -74,6 +77,7 @@ impl Printer {
             is_bounded: *is_bounded,
             limit: limit.zip(stop),
             page: Vec::new(),
+            page_deadline: None,
             widths: vec![0; header.len()],
             header: (format != Format::Json).then_some(header),
         }
@@ -126,6 +130,7 @@ impl Printer {
 
     fn print_page(&mut self, out: &mut impl Collector<String>) -> Result {
         let page = std::mem::take(&mut self.page);
+        self.page_deadline = None;
         if self.format == Format::Table {
             for cells in self.header.iter().chain(&page) {
                 self.widths
@@ -201,6 +206,25 @@ impl Operator<RowChange> for Printer {
             stop.request();
         }
         if self.is_bounded || self.page.is_empty() { Ok(()) } else { self.print_page(out) }
+    }
+
+    fn turn(&mut self, now: Timestamp) -> Option<Signal> {
+        if !self.page.is_empty() {
+            self.page_deadline.get_or_insert(now + PAGE_TIMEOUT);
+        }
+        None
+    }
+
+    fn uses_monotonic_time(&self) -> bool {
+        true
+    }
+
+    fn next_timer(&self) -> Option<Timestamp> {
+        self.page_deadline
+    }
+
+    fn timer<C: Collector<String>>(&mut self, _: Timestamp, out: &mut C) -> Result {
+        self.print_page(out)
     }
 
     fn finish<C: Collector<String>>(&mut self, out: &mut C) -> Result {

@@ -21,14 +21,18 @@ const TIME_ZONE: &str = "table.local-time-zone";
 pub const PARTITION_FOLDERS: &str = "table.exec.sink.partition-folders";
 pub const REPEATED_CHANGES: &str = "table.exec.source.cdc-events-duplicate";
 const NOT_NULL_ENFORCER: &str = "table.exec.sink.not-null-enforcer";
+const MODE: &str = "execution.runtime-mode";
+const TIME_TO_LIVE: &str = "table.exec.state.ttl";
+const IDLE_TIMEOUT: &str = "table.exec.source.idle-timeout";
+const ON_ERROR: &str = "table.exec.on-error";
 
 const OF_QUERIES: &[&str] = &[
-    "execution.runtime-mode",
-    "table.exec.state.ttl",
+    MODE,
+    TIME_TO_LIVE,
     COUNTED_ROWS,
     JOIN_PLAN,
-    "table.exec.source.idle-timeout",
-    "table.exec.on-error",
+    IDLE_TIMEOUT,
+    ON_ERROR,
     "table.exec.dead-letters.path",
     TIME_ZONE,
     PARTITION_FOLDERS,
@@ -90,29 +94,48 @@ impl Settings {
             has_partition_folders: options.read(PARTITION_FOLDERS, Setting::flag)?,
             drops_incomplete_rows: is(NOT_NULL_ENFORCER, "error", "drop")?,
             may_repeat_changes: options.read(REPEATED_CHANGES, Setting::flag)?.unwrap_or(false),
-            is_batch: is("execution.runtime-mode", "streaming", "batch")?,
-            time_to_live: positive("table.exec.state.ttl")?.map(|time| time.as_millis() as i64),
+            is_batch: is(MODE, "streaming", "batch")?,
+            time_to_live: positive(TIME_TO_LIVE)?.map(|time| time.as_millis() as i64),
             keeps_counted_rows: !is(COUNTED_ROWS, "keep", "forget")?,
             join_plan: options.read(JOIN_PLAN, |setting| {
                 setting
                     .choice(&[("by-keys", JoinPlan::ByKeys), ("as-written", JoinPlan::AsWritten)])
             })?,
-            idle_timeout: positive("table.exec.source.idle-timeout")?,
-            dead_letters: is("table.exec.on-error", "fail", "dead-letters")?
-                .then(|| DeadLetters::file(path)),
+            idle_timeout: positive(IDLE_TIMEOUT)?,
+            dead_letters: is(ON_ERROR, "fail", "dead-letters")?.then(|| DeadLetters::file(path)),
             options,
         };
         settings.configure(&mut Default::default(), true)?;
         Ok(settings)
     }
 
-    /// Refuses a change between two queries of a job that would alter the answers of the first.
-    pub fn check_follows(&self, earlier: &Settings) -> PlanResult {
+    /// Checks a change after a query, whose answer it may alter. In Flink, it would hold only for later queries.
+    pub fn check_follows(&self, earlier: &Settings, warnings: &mut Vec<String>) -> PlanResult {
         if self.zone != earlier.zone {
             refuse!("a job has only one time zone; set it before the first query");
         }
         if self.drops_incomplete_rows != earlier.drops_incomplete_rows {
             refuse!("'{NOT_NULL_ENFORCER}' holds for a whole job; set it before the first query");
+        }
+
+        let changes = [
+            (MODE, self.is_batch != earlier.is_batch),
+            (TIME_TO_LIVE, self.time_to_live != earlier.time_to_live),
+            (COUNTED_ROWS, self.keeps_counted_rows != earlier.keeps_counted_rows),
+            (IDLE_TIMEOUT, self.idle_timeout != earlier.idle_timeout),
+            (ON_ERROR, self.dead_letters.is_some() != earlier.dead_letters.is_some()),
+            (REPEATED_CHANGES, self.may_repeat_changes != earlier.may_repeat_changes),
+        ];
+        for (name, _) in changes.into_iter().filter(|(_, has_changed)| *has_changed) {
+            // Tutorials often switch the mode, and input that ends has the same final answer in both, unless rows are late.
+            if name != MODE && earlier.options.text(name).is_some() {
+                refuse!(
+                    "a job has only one '{name}', and an earlier query has another; run these queries as separate scripts"
+                );
+            }
+
+            // Scripts for version 0.1.1 may rely on a late SET.
+            warnings.push(format!("'{name}' also applies to the queries before its SET; move it before the first, or split the script"));
         }
         Ok(())
     }

@@ -262,8 +262,12 @@ fn rewrite_call(function: &mut Function, known: &[String]) -> PlanResult<Option<
         }
     }
 
-    if name == "array_agg" {
-        filter_ignored_nulls(function);
+    match (name.as_str(), take_null_treatment(function)) {
+        ("array_agg", Some(NullTreatment::IgnoreNulls)) => filter_nulls(function),
+        (_, None)
+        | ("array_agg" | "lag" | "lead", Some(NullTreatment::RespectNulls))
+        | ("first_value" | "last_value", Some(NullTreatment::IgnoreNulls)) => {}
+        (_, Some(other)) => refuse!("{} doesn't take {other}; remove that", name.to_uppercase()),
     }
     check_call(&name, function, known)?;
     if function.args == FunctionArguments::None {
@@ -273,21 +277,24 @@ fn rewrite_call(function: &mut Function, known: &[String]) -> PlanResult<Option<
     Ok(None)
 }
 
-/// Turns `IGNORE NULLS` into a `FILTER`.
-fn filter_ignored_nulls(function: &mut Function) {
-    let FunctionArguments::List(list) = &mut function.args else { return };
-    if let [FunctionArgumentClause::IgnoreOrRespectNulls(treatment)] = list.clauses[..] {
+/// Removes `IGNORE NULLS` or `RESPECT NULLS`, from inside the parentheses or after them.
+fn take_null_treatment(function: &mut Function) -> Option<NullTreatment> {
+    if let FunctionArguments::List(list) = &mut function.args
+        && let [FunctionArgumentClause::IgnoreOrRespectNulls(treatment)] = list.clauses[..]
+    {
         function.null_treatment = Some(treatment);
         list.clauses.clear();
     }
+    function.null_treatment.take()
+}
 
-    if function.null_treatment.take() == Some(NullTreatment::IgnoreNulls) {
-        let present =
-            values_of(&list.args).into_iter().map(|value| Box::new(Expr::IsNotNull(value.into())));
-        let conditions = function.filter.take().into_iter().chain(present);
-        function.filter = conditions
-            .reduce(|left, right| Expr::BinaryOp { left, op: BinaryOperator::And, right }.into());
-    }
+/// Adds a `FILTER` for arguments that are not `NULL`.
+fn filter_nulls(function: &mut Function) {
+    let values = values_of(arguments_of(function)).into_iter();
+    let present = values.map(|value| Box::new(Expr::IsNotNull(value.into())));
+    let conditions = function.filter.take().into_iter().chain(present);
+    function.filter = conditions
+        .reduce(|left, right| Expr::BinaryOp { left, op: BinaryOperator::And, right }.into());
 }
 
 fn check_call(name: &str, function: &Function, known: &[String]) -> PlanResult {
@@ -337,11 +344,7 @@ fn check_call(name: &str, function: &Function, known: &[String]) -> PlanResult {
 
     let are_plain = values_of(arguments_of(function)).len() == list.args.len()
         && list.args.iter().all(|argument| matches!(argument, FunctionArg::Unnamed(_)));
-    if !are_plain
-        || !list.clauses.is_empty()
-        || !function.within_group.is_empty()
-        || function.null_treatment.is_some()
-    {
+    if !are_plain || !list.clauses.is_empty() || !function.within_group.is_empty() {
         refuse!("{shown} takes only plain values as its arguments; remove the rest");
     }
     Ok(())

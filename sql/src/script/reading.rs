@@ -68,7 +68,8 @@ impl Script {
             });
             if let Some(earlier) = earlier {
                 applied = applied.and_then(|()| {
-                    Settings::new(options.clone())?.check_follows(&Settings::new(earlier)?)
+                    let earlier = Settings::new(earlier)?;
+                    Settings::new(options.clone())?.check_follows(&earlier, &mut self.warnings)
                 });
             }
 

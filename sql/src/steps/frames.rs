@@ -157,7 +157,7 @@ impl Planner<'_> {
             Ok(Completion::EndOfInput)
         } else if looks_back || over.order.is_empty() {
             refuse!(
-                "OVER on a stream needs an ascending ORDER BY a column with a WATERMARK, or PROCTIME(); or PARTITION BY window_start, window_end"
+                "OVER on a stream needs an ascending ORDER BY a column with a WATERMARK, or PROCTIME(); or PARTITION BY window_start, window_end; for a top N, limit a ROW_NUMBER() in an outer query"
             )
         } else {
             refuse!(

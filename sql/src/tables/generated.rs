@@ -121,7 +121,7 @@ fn open(declared: Declaration<'_>) -> PlanResult<Box<dyn TableConnector>> {
     }
     if !fields.imitated.is_empty() {
         warnings.push(format!(
-            "'{}' draws from a short list of words for {}",
+            "'{}' draws from a short list of words or numbers for {}",
             table.name,
             fields.imitated.join(", ")
         ));

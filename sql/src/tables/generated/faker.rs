@@ -10,6 +10,8 @@ use regex::Regex;
 use std::str::FromStr;
 
 const WORDS: &str = "(amber|birch|cedar|delta|ember|fjord|grove|harbor|inlet|jetty|kelp|lagoon|marsh|north|otter|pebble)";
+/// These fit every integer, and are valid as a latitude.
+const SMALL_NUMBERS: &str = "[1-8]?[0-9]";
 
 /// The directives that are only a pattern, by their names in lower case and without underscores. `@@` stands for a word.
 const PATTERNS: &[(&[&str], &str)] = &[
@@ -106,11 +108,11 @@ impl FieldOptions<'_> {
             }
             if let Some(found) = directives.next() {
                 let arguments: Vec<_> = found[2].split('\'').skip(1).step_by(2).collect();
-                let is_time = data_type.is_temporal() && found[0] == *expression;
+                let is_alone = found[0] == *expression;
                 parts.push(self.directive(
                     &found[1],
                     &arguments,
-                    if is_time { data_type } else { &DataType::Utf8 },
+                    if is_alone { data_type } else { &DataType::Utf8 },
                     room,
                 )?);
             }
@@ -122,9 +124,10 @@ impl FieldOptions<'_> {
         &mut self,
         written: &str,
         arguments: &[&str],
-        time_type: &DataType,
+        target: &DataType,
         room: usize,
     ) -> ValueResult<Maker> {
+        let time_type = if target.is_temporal() { target } else { &DataType::Utf8 };
         let name = written.to_lowercase().replace('_', "").replace("timeanddate.", "date.");
         if arguments.iter().any(|argument| argument.contains("#{")) {
             return Err("no directive inside of another".to_owned());
@@ -172,7 +175,7 @@ impl FieldOptions<'_> {
             }
             _ => {
                 self.imitated.push(written.to_owned());
-                WORDS.to_owned()
+                if target.is_numeric() { SMALL_NUMBERS } else { WORDS }.to_owned()
             }
         };
         patterns::maker(&pattern, room)
