@@ -1,8 +1,12 @@
 //! A source that starts when another has ended, and event time that follows the clock.
 
+use integration_tests::rationed::Rationed;
 use integration_tests::until;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use tidegate::checkpoint::{
+    CheckpointSettings, Checkpointing, LocalStorage, RestartStrategy, Restore,
+};
 use tidegate::prelude::*;
 use tidegate::testing;
 
@@ -46,6 +50,38 @@ fn three_sources_in_turn_give_each_record_once_through_crashes() {
         first.followed_by(second).boxed().followed_by(third)
     });
     assert_eq!(all.unwrap(), Vec::from_iter(0..300));
+}
+
+#[test]
+fn a_job_resumes_without_its_archive_after_the_switch() {
+    let folder = tempfile::tempdir().unwrap();
+    let run = |has_archive: bool| {
+        let mut env = StreamEnv::with_parallelism(1);
+        env.settings_mut().checkpoints = Some(CheckpointSettings::every(Duration::from_millis(5)));
+        let mut checkpointing = Checkpointing::new(Arc::new(LocalStorage::new(folder.path())));
+        checkpointing.restart = RestartStrategy::None;
+        checkpointing.restore = Restore::Latest;
+        checkpointing.allow_non_restored_state = !has_archive;
+        env.run_settings_mut().checkpointing = Some(checkpointing);
+
+        let live = env
+            .source("live", Rationed(Generator::new(100, |n| 100 + n), 10))
+            .watermarks(WatermarkStrategy::monotonous().timestamps(|n: &u64| *n as i64))
+            .inspect(move |n| assert!(!has_archive || *n < 190, "a planned failure"))
+            .boxed();
+        let all = match has_archive {
+            true => numbers(&env, "archive", 0..100).followed_by(live).boxed(),
+            false => live,
+        };
+
+        let output = Collect::new();
+        let windows = all.key_by(|_| 0).window(Tumbling::event_time(Duration::from_secs(1)));
+        windows.count().uid("counts").map(|count| count.value).sink("output", output.clone());
+        env.execute("sequence").map(|_| output.values())
+    };
+
+    assert!(run(true).unwrap_err().to_string().contains("a planned failure"));
+    assert_eq!(run(false).unwrap(), [200]);
 }
 
 #[test]
