@@ -19,8 +19,8 @@ CLOCK_CHANGES = {
     "Australia/Lord_Howe": datetime(2024, 4, 6, 15, tzinfo=UTC),
     "UTC": datetime(2024, 1, 1, tzinfo=UTC),
 }
-ROWS = 400
-SECONDS_BETWEEN_ROWS = 90
+ROWS = 900
+SECONDS_BETWEEN_ROWS = 40
 DISORDER_SECONDS = 600
 
 AGGREGATES = ("sum(v)", "count(*)", "min(v)", "max(v)", "count(DISTINCT v)")
@@ -38,7 +38,7 @@ class Input:
 
     def __init__(self, dice: random.Random) -> None:
         self.zone = dice.choice(list(CLOCK_CHANGES))
-        first = CLOCK_CHANGES[self.zone] - timedelta(seconds=ROWS * SECONDS_BETWEEN_ROWS // 2)
+        first = CLOCK_CHANGES[self.zone] - timedelta(minutes=dice.randrange(10, 120))
 
         lines = []
         for number in range(ROWS):

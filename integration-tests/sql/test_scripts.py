@@ -15,6 +15,8 @@ def numbers(name: str, end: int = 3, start: int = 1) -> str:
 T = numbers("t")
 OUT = "CREATE TABLE o (n BIGINT) WITH ('connector' = 'print');"
 TOPIC = "'connector' = 'kafka', 'topic' = 't', 'properties.bootstrap.servers' = '127.0.0.1:9'"
+INSERT = "INSERT INTO o VALUES (1);"
+TTL = "SET table.exec.state.ttl"
 
 
 class Refusing(unittest.TestCase):
@@ -67,10 +69,13 @@ class Settings(Refusing):
         self.assert_refused({f"{start} SELECT 1": "all processes share"}, "--workers=1")
 
     def test_a_setting_after_a_query_gets_a_warning(self) -> None:
-        for setting in ["table.exec.state.ttl = 1s", "execution.runtime-mode = batch"]:
-            ended = attempt(f"SET execution.runtime-mode = streaming; SELECT 1; SET {setting}; SELECT 2", "--check")
-            self.assertEqual(ended.returncode, 0)
-            self.assertIn("also applies to the queries before its SET", ended.stderr)
+        for script in [
+            f"{INSERT} {TTL} = 1h; {TTL} = 2h; {INSERT}",
+            f"{TTL} = 7d; {INSERT} {TTL} = 0",
+            f"SET execution.runtime-mode = streaming; {INSERT} SET execution.runtime-mode = batch; {INSERT}",
+        ]:
+            ended = attempt(OUT + script, "--check")
+            self.assertEqual((ended.returncode, ended.stderr.count("also applies to the queries before its SET")), (0, 1))
 
     def test_what_would_change_answers_is_refused(self) -> None:
         def reading(options: str) -> str:
@@ -88,7 +93,7 @@ class Settings(Refusing):
             "SET pipeline.name = x\nSELECT 1": "then a semicolon",
             "SET table.local-time-zone = Mars; SELECT 1": "America/New_York",
             "SELECT 1; SET table.local-time-zone = CET": "only one time zone",
-            "SET table.exec.state.ttl = 7d; SELECT 1; SET table.exec.state.ttl = 1s; SELECT 2": "only one 'table.exec.state.ttl'",
+            f"{OUT} {TTL} = 7d; {INSERT} {TTL} = 1s; {INSERT}": "only one 'table.exec.state.ttl'",
             "SELECT first_value(1) RESPECT NULLS OVER ()": "FIRST_VALUE doesn't take RESPECT NULLS",
             reading("'value.format' = 'csv', 'value.csv.quote-character' = '|'"): "read the lines as 'raw'",
             reading("'format' = 'raw', 'raw.charset' = 'GBK'"): "DECODE",

@@ -110,7 +110,12 @@ impl Settings {
     }
 
     /// Checks a change after a query, whose answer it may alter. In Flink, it would hold only for later queries.
-    pub fn check_follows(&self, earlier: &Settings, warnings: &mut Vec<String>) -> PlanResult {
+    pub fn check_follows(
+        &self,
+        earlier: &Settings,
+        has_later_query: bool,
+        warnings: &mut Vec<String>,
+    ) -> PlanResult {
         if self.zone != earlier.zone {
             refuse!("a job has only one time zone; set it before the first query");
         }
@@ -128,14 +133,19 @@ impl Settings {
         ];
         for (name, _) in changes.into_iter().filter(|(_, has_changed)| *has_changed) {
             // Tutorials often switch the mode, and input that ends has the same final answer in both, unless rows are late.
-            if name != MODE && earlier.options.text(name).is_some() {
+            if name != MODE && has_later_query && earlier.options.text(name).is_some() {
                 refuse!(
                     "a job has only one '{name}', and an earlier query has another; run these queries as separate scripts"
                 );
             }
 
             // Scripts for version 0.1.1 may rely on a late SET.
-            warnings.push(format!("'{name}' also applies to the queries before its SET; move it before the first, or split the script"));
+            let warning = format!(
+                "'{name}' also applies to the queries before its SET; move it before the first, or split the script"
+            );
+            if !warnings.contains(&warning) {
+                warnings.push(warning);
+            }
         }
         Ok(())
     }

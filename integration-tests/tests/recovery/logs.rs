@@ -295,16 +295,18 @@ fn a_resting_job_replaces_a_log_that_was_cut_short() {
 
     // The job may delete a checkpoint while it is read.
     let storage = LocalStorage::new(folder.checkpoints());
-    let first_log = || Some(latest(&storage).ok()?.metadata.shared.first()?.path.clone());
-    let mut cut = None;
-    until("a log", || {
-        cut = first_log();
-        cut.is_some()
-    });
-    fs::write(folder.checkpoints().join(cut.as_ref().expect("it was found")), "")
-        .expect("it is cut");
+    let mut logs = Vec::new();
+    let mut wait_for_logs_without = |lost: &str| {
+        until("other logs", || {
+            logs = latest(&storage).map(|loaded| loaded.metadata.shared).unwrap_or_default();
+            !logs.is_empty() && logs.iter().all(|log| log.path != lost)
+        });
+        logs[0].path.clone()
+    };
 
-    until("new logs", || first_log().is_some_and(|log| Some(log) != cut));
+    let cut = wait_for_logs_without("");
+    fs::write(folder.checkpoints().join(&cut), "").expect("it is cut");
+    wait_for_logs_without(&cut);
     resting.cancel();
     resting.wait().expect_err("it was cancelled");
     folder.assert_ends_well(Run { fails_at: 0, ..RUN });

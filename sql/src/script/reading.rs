@@ -45,17 +45,20 @@ impl Script {
 
     fn read_settings(&mut self, statements: &[Statement]) {
         let runs = |statement: &Statement| statement.purpose().runs() && !statement.has_run;
-        let first_query = statements.iter().position(runs).unwrap_or(usize::MAX);
         let last_report =
             statements.iter().rposition(|statement| statement.purpose() == Purpose::Reports);
         let last_query = statements.iter().rposition(runs).or(last_report).unwrap_or(usize::MAX);
 
         let mut options = Options::default();
+        let mut of_previous_query = None;
         for (index, statement) in statements.iter().enumerate() {
+            if runs(statement) {
+                of_previous_query = Some(options.clone());
+            }
             if statement.purpose() != Purpose::Sets {
                 continue;
             }
-            let earlier = (index > first_query).then(|| options.clone());
+
             let mut applied = statement.parse(None).and_then(|command| match command {
                 Command::Set(setting) => self.set(setting, &mut options),
                 // At its end, a script only tidies up for the next one.
@@ -66,10 +69,11 @@ impl Script {
                 }
                 _ => Ok(()),
             });
-            if let Some(earlier) = earlier {
+            if let Some(earlier) = &of_previous_query {
                 applied = applied.and_then(|()| {
-                    let earlier = Settings::new(earlier)?;
-                    Settings::new(options.clone())?.check_follows(&earlier, &mut self.warnings)
+                    let earlier = Settings::new(earlier.clone())?;
+                    let later = Settings::new(options.clone())?;
+                    later.check_follows(&earlier, index < last_query, &mut self.warnings)
                 });
             }
 
