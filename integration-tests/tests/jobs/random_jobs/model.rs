@@ -41,18 +41,7 @@ fn apply(step: Step, rows: &[Row]) -> Vec<Row> {
     let results = match step {
         Step::Windows(_, Form::Never) => Vec::new(),
         Step::Windows(windows, Form::WithoutKeys) => regroup(&window_sums(windows, rows), |_| 0),
-        Step::Windows(windows, Form::Delta) => {
-            let counts = window_sums(
-                windows,
-                &Vec::from_iter(rows.iter().map(|row| Row { value: 1, ..*row })),
-            );
-            window_sums(windows, rows)
-                .into_iter()
-                .zip(counts)
-                .filter(|(_, count)| count.value > 1)
-                .map(|(sum, _)| sum)
-                .collect()
-        }
+        Step::Windows(windows, Form::Delta) => sums_of_several(windows, rows),
         Step::Windows(windows, _) => window_sums(windows, rows),
         Step::LocalWindows(size) => {
             shifted(&window_sums(tumbling(size), &shifted(rows, INDIA)), -INDIA)
@@ -138,6 +127,13 @@ fn window_sums(windows: Aligned, rows: &[Row]) -> Vec<Row> {
     // No window is longer than that.
     let ends = |row: Row| (row.at + 1..row.at + 50).filter(move |end| contains(*end, row.at));
     sums(rows.iter().flat_map(|row| ends(*row).map(|end| Row { at: end - 1, ..*row })))
+}
+
+/// Returns the sums of the windows that have more than one record.
+fn sums_of_several(windows: Aligned, rows: &[Row]) -> Vec<Row> {
+    let ones: Vec<_> = rows.iter().map(|row| Row { value: 1, ..*row }).collect();
+    let counted = window_sums(windows, rows).into_iter().zip(window_sums(windows, &ones));
+    counted.filter(|(_, count)| count.value > 1).map(|(sum, _)| sum).collect()
 }
 
 fn sessions(gap: i64, rows: &[Row]) -> Vec<Row> {
