@@ -2,11 +2,11 @@
 
 import json
 import re
+import subprocess
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from engines import answer, attempt, counted, files, folder, run, run_through_kill
-from test_edits import run_until
+from engines import SQL, answer, attempt, counted, files, folder, run, run_through_kill, wait_until
 from test_scripts import Refusing
 
 
@@ -79,7 +79,13 @@ class Generated(Refusing):
 
     def test_the_first_rows_of_a_slow_table_appear_before_its_end(self) -> None:
         slow = table("datagen", "n INT", {"n.kind": "sequence", "n.start": "4711", "n.end": "9999"}, 5000)
-        run_until(slow + "SELECT * FROM g WHERE n = 4711", ["n\n4711\n"], "--format=csv", "--source-rate=5")
+        command = [SQL, slow + "SELECT * FROM g WHERE n = 4711", "--format=csv", "--source-rate=5", "--progress=off"]
+        output = folder() / "rows"
+        with output.open("w") as rows, subprocess.Popen(command, stdout=rows) as job:
+            try:
+                wait_until(lambda: output.read_text() == "n\n4711\n")
+            finally:
+                job.kill()
 
     def test_a_lookup_in_faker_finds_each_key(self) -> None:
         declaration = table("faker", "s STRING, k INT", {"k.expression": "0", "s.expression": "#{Internet.uuid}"})

@@ -77,6 +77,8 @@ class Settings(Refusing):
             ended = attempt(OUT + script, "--check")
             self.assertEqual((ended.returncode, ended.stderr.count("also applies to the queries before its SET")), (0, 1))
 
+        self.assertEqual(attempt(f"{OUT} {TTL} = 7d; {INSERT} RESET; {TTL} = 7d; {INSERT}", "--check").stderr.count("ttl"), 0)
+
     def test_what_would_change_answers_is_refused(self) -> None:
         def reading(options: str) -> str:
             return f"CREATE TABLE k (s STRING) WITH ({TOPIC}, {options}); SELECT * FROM k"

@@ -135,7 +135,7 @@ impl Settings {
             // Tutorials often switch the mode, and input that ends has the same final answer in both, unless rows are late.
             if name != MODE && has_later_query && earlier.options.text(name).is_some() {
                 refuse!(
-                    "a job has only one '{name}', and an earlier query has another; run these queries as separate scripts"
+                    "a job has only one '{name}', and an earlier query has another; delete the earlier SET, or run these queries as separate scripts"
                 );
             }
 

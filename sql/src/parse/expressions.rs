@@ -262,14 +262,16 @@ fn rewrite_call(function: &mut Function, known: &[String]) -> PlanResult<Option<
         }
     }
 
-    match (name.as_str(), take_null_treatment(function)) {
+    let treatment = take_null_treatment(function);
+    check_call(&name, function, known)?;
+    match (name.as_str(), treatment) {
         ("array_agg", Some(NullTreatment::IgnoreNulls)) => filter_nulls(function),
         (_, None)
         | ("array_agg" | "lag" | "lead", Some(NullTreatment::RespectNulls))
         | ("first_value" | "last_value", Some(NullTreatment::IgnoreNulls)) => {}
         (_, Some(other)) => refuse!("{} doesn't take {other}; remove that", name.to_uppercase()),
     }
-    check_call(&name, function, known)?;
+
     if function.args == FunctionArguments::None {
         return Ok(Some(call(&name, Vec::new())));
     }

@@ -50,16 +50,19 @@ impl Script {
         let last_query = statements.iter().rposition(runs).or(last_report).unwrap_or(usize::MAX);
 
         let mut options = Options::default();
-        let mut of_previous_query = None;
+        let mut of_previous_query: Option<Options> = None;
+        let mut last_set = None;
         for (index, statement) in statements.iter().enumerate() {
-            if runs(statement) {
-                of_previous_query = Some(options.clone());
+            if runs(statement)
+                && let Some(earlier) = of_previous_query.replace(options.clone())
+            {
+                self.check_change(earlier, &options, last_set, true);
             }
             if statement.purpose() != Purpose::Sets {
                 continue;
             }
 
-            let mut applied = statement.parse(None).and_then(|command| match command {
+            let applied = statement.parse(None).and_then(|command| match command {
                 Command::Set(setting) => self.set(setting, &mut options),
                 // At its end, a script only tidies up for the next one.
                 Command::Reset(name) if index < last_query => {
@@ -69,13 +72,7 @@ impl Script {
                 }
                 _ => Ok(()),
             });
-            if let Some(earlier) = &of_previous_query {
-                applied = applied.and_then(|()| {
-                    let earlier = Settings::new(earlier.clone())?;
-                    let later = Settings::new(options.clone())?;
-                    later.check_follows(&earlier, index < last_query, &mut self.warnings)
-                });
-            }
+            last_set = Some(statement);
 
             self.problems.extend(applied.err().map(|problem| statement.locate(problem)));
             if statement.has_run {
@@ -83,10 +80,31 @@ impl Script {
             }
         }
 
+        if let Some(earlier) = of_previous_query {
+            self.check_change(earlier, &options, last_set, false);
+        }
         match Settings::new(options) {
             Ok(settings) => self.settings = settings,
             Err(problem) => self.problems.push(problem),
         }
+    }
+
+    /// Compares the settings of a query with those of the next one, or with those at the end of the script.
+    fn check_change(
+        &mut self,
+        earlier: Options,
+        later: &Options,
+        last_set: Option<&Statement>,
+        has_later_query: bool,
+    ) {
+        let Some(last_set) = last_set else { return };
+        let (Ok(earlier), Ok(later)) = (Settings::new(earlier), Settings::new(later.clone()))
+        else {
+            return;
+        };
+
+        let checked = later.check_follows(&earlier, has_later_query, &mut self.warnings);
+        self.problems.extend(checked.err().map(|problem| last_set.locate(problem)));
     }
 
     fn set(&mut self, mut setting: Setting, options: &mut Options) -> PlanResult {
