@@ -6,6 +6,7 @@ rows have one right answer. Steps that make ties, or rows that change, are follo
 
 import importlib
 import random
+from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from typing import Any
 from zoneinfo import ZoneInfo
@@ -84,9 +85,10 @@ class Chain:
         self.ours: list[str] = []
         self.theirs: list[str] = []
 
-        steps = [self.frame, self.frame, self.lag, self.window, self.temporal_join, self.interval_join, self.unnest]
+        steps: list[Callable[[], None]] = [self.frame, self.frame, self.lag, self.window, self.unnest]
+        steps += [self.temporal_join, self.interval_join, self.changes, self.changes]
         for _ in range(dice.randint(1, 3)):
-            dice.choice([*steps, self.changes, self.changes])()
+            dice.choice(steps)()
         self.query = f"SELECT k, v FROM {self.last}" + dice.choice(["", " ORDER BY t"])
 
     def add(self, ours: str, theirs: str | None = None) -> None:
