@@ -54,9 +54,10 @@ impl Script {
         let mut last_set = None;
         for (index, statement) in statements.iter().enumerate() {
             if runs(statement)
-                && let Some(earlier) = of_previous_query.replace(options.clone())
+                && let (Some(earlier), Some(set)) =
+                    (of_previous_query.replace(options.clone()), last_set.take())
             {
-                self.check_change(earlier, &options, last_set, true);
+                self.check_change(earlier, &options, set, true);
             }
             if statement.purpose() != Purpose::Sets {
                 continue;
@@ -80,8 +81,8 @@ impl Script {
             }
         }
 
-        if let Some(earlier) = of_previous_query {
-            self.check_change(earlier, &options, last_set, false);
+        if let Some((earlier, set)) = of_previous_query.zip(last_set) {
+            self.check_change(earlier, &options, set, false);
         }
         match Settings::new(options) {
             Ok(settings) => self.settings = settings,
@@ -94,10 +95,9 @@ impl Script {
         &mut self,
         earlier: Options,
         later: &Options,
-        last_set: Option<&Statement>,
+        last_set: &Statement,
         has_later_query: bool,
     ) {
-        let Some(last_set) = last_set else { return };
         let (Ok(earlier), Ok(later)) = (Settings::new(earlier), Settings::new(later.clone()))
         else {
             return;
