@@ -271,45 +271,47 @@ fn a_job_gets_over_a_full_disk_in_the_middle_of_its_logs() {
     folder.assert_ends_well(RUN);
 }
 
-#[test]
-fn a_resting_job_replaces_a_log_that_was_deleted() {
+/// Checks that a job resumes after damage to its logs while it had no input. `damage` waits until they are replaced.
+fn assert_resting_job_survives(damage: impl FnOnce(&Folder)) {
     let folder = Folder::new();
     folder.fail_at(30, RUN);
     let resting = folder.start(Run { ration: 0, ..RUN }, &Collect::new());
     until("logs of this run", || resting.telemetry().checkpoints.latest().counts.completed > 2);
 
-    fs::rename(folder.checkpoints().join("shared"), folder.0.path().join("gone"))
-        .expect("it exists");
-    until("new logs", || folder.checkpoints().join("shared").exists());
+    damage(&folder);
+
     resting.cancel();
     resting.wait().expect_err("it was cancelled");
     folder.assert_ends_well(Run { fails_at: 0, ..RUN });
 }
 
 #[test]
+fn a_resting_job_replaces_a_log_that_was_deleted() {
+    assert_resting_job_survives(|folder| {
+        let shared = folder.checkpoints().join("shared");
+        fs::rename(&shared, folder.0.path().join("gone")).expect("it exists");
+        until("new logs", || shared.exists());
+    });
+}
+
+#[test]
 fn a_resting_job_replaces_a_log_that_was_cut_short() {
-    let folder = Folder::new();
-    folder.fail_at(30, RUN);
-    let resting = folder.start(Run { ration: 0, ..RUN }, &Collect::new());
-    until("logs of this run", || resting.telemetry().checkpoints.latest().counts.completed > 2);
+    assert_resting_job_survives(|folder| {
+        // The job may delete a checkpoint while it is read.
+        let storage = LocalStorage::new(folder.checkpoints());
+        let mut logs = Vec::new();
+        let mut wait_for_logs_without = |lost: &str| {
+            until("other logs", || {
+                logs = latest(&storage).map(|loaded| loaded.metadata.shared).unwrap_or_default();
+                !logs.is_empty() && logs.iter().all(|log| log.path != lost)
+            });
+            logs[0].path.clone()
+        };
 
-    // The job may delete a checkpoint while it is read.
-    let storage = LocalStorage::new(folder.checkpoints());
-    let mut logs = Vec::new();
-    let mut wait_for_logs_without = |lost: &str| {
-        until("other logs", || {
-            logs = latest(&storage).map(|loaded| loaded.metadata.shared).unwrap_or_default();
-            !logs.is_empty() && logs.iter().all(|log| log.path != lost)
-        });
-        logs[0].path.clone()
-    };
-
-    let cut = wait_for_logs_without("");
-    fs::write(folder.checkpoints().join(&cut), "").expect("it is cut");
-    wait_for_logs_without(&cut);
-    resting.cancel();
-    resting.wait().expect_err("it was cancelled");
-    folder.assert_ends_well(Run { fails_at: 0, ..RUN });
+        let cut = wait_for_logs_without("");
+        fs::write(folder.checkpoints().join(&cut), "").expect("it is cut");
+        wait_for_logs_without(&cut);
+    });
 }
 
 #[test]
