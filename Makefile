@@ -244,7 +244,7 @@ bench-real: setup ## Compare jobs on Kafka topics and files with Flink, DuckDB a
 	@.ci/bench/real $(OPTIONS)
 
 bench-latency: setup ## Measure the latency of results in Kafka, of checkpoints every 20 ms and of RocksDB writes; OPTIONS=--help lists the choices
-	cargo build --release --features kafka,rocksdb --example kafka_bench --example state_figures
+	cargo build $(FAST) --example kafka_bench --example state_figures
 	.ci/bench/latency $(CARGO_TARGET_DIR)/release/examples/kafka_bench $(OPTIONS)
 	$(CARGO_TARGET_DIR)/release/examples/state_figures 10000000 spilled
 
