@@ -20,12 +20,6 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 pub trait CheckpointLedger: Send + Sync {
     /// Records a checkpoint that is stored at `location`. The same one can be recorded again.
     fn record(&self, id: CheckpointId, location: &str) -> Recording;
-
-    /// Returns `true` if each attempt must ask whether its run still counts. A successor in another region leaves no token in
-    /// this run's storage, and would lose its sinks to a new attempt here.
-    fn confirms_each_attempt(&self) -> bool {
-        false
-    }
 }
 
 /// The result of recording a checkpoint.

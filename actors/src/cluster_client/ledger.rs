@@ -33,8 +33,4 @@ impl CheckpointLedger for ClusterLedger {
             Recording::Unknown
         })
     }
-
-    fn confirms_each_attempt(&self) -> bool {
-        self.traits.protection.is_some()
-    }
 }

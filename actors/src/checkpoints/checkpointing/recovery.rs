@@ -255,15 +255,14 @@ impl Checkpointing {
 
     /// Restores the state of a later attempt: the newest checkpoint that this process took, or else the state of the
     /// first attempt.
+    ///
+    /// Each attempt asks the ledger whether its run still counts. A successor in another region leaves no token in this run's
+    /// storage, and would lose its sinks to a new attempt here.
     pub(crate) fn restore_again(
         &self,
         first: &FirstAttempt,
         readers: Readers,
     ) -> Result<Option<Restored>, Error> {
-        let recorded = self.ledger_progress.recorded();
-        let must_confirm =
-            self.ledger.as_ref().is_some_and(|ledger| ledger.confirms_each_attempt());
-
         let newest = checkpoint::newest(&*self.storage).map_err(Error::user)?;
         if newest.is_some_and(|newest| newest.id() >= first.next_id)
             && let Some(loaded) = self.newest(readers)?
@@ -271,13 +270,11 @@ impl Checkpointing {
             let id = loaded.metadata.id;
             let restored = self.prepare(loaded, &self.storage);
             // The checkpoint may be stored but not recorded. The attempt can't use an older one, as the ledger may have this one.
-            if must_confirm || recorded != Some(id) {
-                self.confirm(id, &restored.location.location())?;
-            }
+            self.confirm(id, &restored.location.location())?;
             return Ok(Some(restored));
         }
 
-        if must_confirm && let Some(id) = recorded {
+        if let Some(id) = self.ledger_progress.recorded() {
             self.confirm(id, &self.storage.location(&checkpoint_folder(id)))?;
         }
 

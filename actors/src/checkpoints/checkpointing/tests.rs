@@ -4,8 +4,8 @@ use super::*;
 use crate::checkpoints::fencing::FencingToken;
 use crate::checkpoints::ledger::Recording;
 use std::collections::VecDeque;
+use tidegate_engine::checkpoint::CheckpointMetadata;
 use tidegate_engine::checkpoint::storage::publish;
-use tidegate_engine::checkpoint::{CheckpointMetadata, Outcome};
 use tidegate_engine::testing::MemoryStorage;
 
 /// A ledger that gives these answers, and the last one again and again.
@@ -23,19 +23,6 @@ impl CheckpointLedger for Answers {
             1 => answers[0],
             _ => answers.pop_front().expect("an answer"),
         }
-    }
-}
-
-/// The ledger of a job with checkpoints in two regions.
-struct Protected(Arc<Answers>);
-
-impl CheckpointLedger for Protected {
-    fn record(&self, id: CheckpointId, location: &str) -> Recording {
-        self.0.record(id, location)
-    }
-
-    fn confirms_each_attempt(&self) -> bool {
-        true
     }
 }
 
@@ -72,32 +59,17 @@ fn an_attempt_waits_until_its_checkpoint_is_recorded() {
     assert!(ledger.requests.lock().is_empty());
     // Stored, and never recorded: this process died or lost the answer.
     publish(&*checkpointing.storage, &metadata(2)).expect("publishes");
-    for _ in 0..2 {
-        assert_eq!(restored_id(&checkpointing, &first).expect("restores"), 2);
-    }
+    assert_eq!(restored_id(&checkpointing, &first).expect("restores"), 2);
     let asked = ledger.requests.lock().clone();
     let asked_for = (2, "memory:chk-2".to_owned());
     assert_eq!(asked, [asked_for.clone(), asked_for], "until it is known");
 }
 
 #[test]
-fn a_checkpoint_that_was_confirmed_to_this_run_is_restored_at_once() {
-    let (checkpointing, ledger, first) = job(&[Recording::Recorded, Recording::Unknown]);
-    let token = FencingToken::acquire(checkpointing.storage.clone()).expect("a token");
-    let target =
-        CheckpointLocation { storage: checkpointing.storage.clone(), folder: "chk-2".to_owned() };
-    let published = checkpointing.publish(&target, &metadata(2), &token);
-    assert!(matches!(published, Ok(Outcome::Published)));
-    assert_eq!(restored_id(&checkpointing, &first).expect("restores"), 2);
-    assert_eq!(ledger.requests.lock().len(), 1);
-}
-
-#[test]
-fn a_protected_job_starts_no_attempt_after_it_has_moved_to_another_region() {
+fn a_job_starts_no_attempt_after_it_has_moved_to_another_region() {
     for newest in [1, 2] {
         let answers = [Recording::Recorded, Recording::Unknown, Recording::TakenOver];
-        let (mut checkpointing, ledger, first) = job(&answers);
-        checkpointing.ledger = Some(Arc::new(Protected(ledger)));
+        let (checkpointing, _, first) = job(&answers);
         if newest == 2 {
             publish(&*checkpointing.storage, &metadata(2)).expect("publishes");
         }
@@ -145,6 +117,7 @@ mod in_a_store {
     use crate::checkpoint_storage::s3_mock::{MockS3, Reaction};
     use crate::checkpoint_storage::{Storage, open_mock};
     use std::time::Duration;
+    use tidegate_engine::checkpoint::Outcome;
 
     /// Publishes a checkpoint, and looks it up until its outcome is known.
     fn publish_until_known(
