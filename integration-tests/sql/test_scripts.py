@@ -17,6 +17,7 @@ OUT = "CREATE TABLE o (n BIGINT) WITH ('connector' = 'print');"
 TOPIC = "'connector' = 'kafka', 'topic' = 't', 'properties.bootstrap.servers' = '127.0.0.1:9'"
 INSERT = "INSERT INTO o VALUES (1);"
 TTL = "SET table.exec.state.ttl"
+FOLDERS = "SET table.exec.sink.partition-folders"
 
 
 class Refusing(unittest.TestCase):
@@ -72,12 +73,23 @@ class Settings(Refusing):
         for script in [
             f"{INSERT} {TTL} = 1h; {TTL} = 2h; {INSERT}",
             f"{TTL} = 7d; {INSERT} {TTL} = 0",
+            f"SET table.exec.dead-letters.path = a; {INSERT} SET table.exec.dead-letters.path = b; {INSERT}",
+            f"SET table.exec.join-plan = 'by-keys'; {INSERT} SET table.exec.join-plan = 'as-written'; {INSERT}",
             f"SET execution.runtime-mode = streaming; {INSERT} SET execution.runtime-mode = batch; {INSERT}",
         ]:
             ended = attempt(OUT + script, "--check")
             self.assertEqual((ended.returncode, ended.stderr.count("also applies to the queries before its SET")), (0, 1))
 
-        self.assertEqual(attempt(f"{OUT} {TTL} = 7d; {INSERT} RESET; {TTL} = 7d; {INSERT}", "--check").stderr.count("ttl"), 0)
+    def test_a_setting_that_no_query_sees_changes_nothing(self) -> None:
+        for rest in [f"RESET; {TTL} = 7d; {INSERT}", f"{TTL} = 1s; RESET table.exec.state.ttl", "SET table.local-time-zone = CET; RESET"]:
+            ended = attempt(f"{OUT} {TTL} = 7d; {INSERT} {rest}", "--check")
+            self.assertEqual((ended.returncode, ended.stderr.count("ttl")), (0, 0), rest)
+
+    def test_a_second_value_is_reported_once_at_its_line(self) -> None:
+        for value, words in {"1s": "only one", "soon": "invalid"}.items():
+            script = f"{OUT} {TTL} = 7d; {INSERT}\n{TTL} = {value};\nSET pipeline.name = x; {INSERT}"
+            errors = attempt(script, "--check").stderr
+            self.assertEqual(re.findall(r"line (\d+).*?(only one|invalid)", errors), [("2", words)])
 
     def test_what_would_change_answers_is_refused(self) -> None:
         def reading(options: str) -> str:
@@ -96,6 +108,7 @@ class Settings(Refusing):
             "SET table.local-time-zone = Mars; SELECT 1": "America/New_York",
             "SELECT 1; SET table.local-time-zone = CET": "only one time zone",
             f"{OUT} {TTL} = 7d; {INSERT} {TTL} = 1s; {INSERT}": "only one 'table.exec.state.ttl'",
+            f"{OUT} {FOLDERS} = true; {INSERT} {FOLDERS} = false; {INSERT}": "only one 'table.exec.sink.partition-folders'",
             "SELECT first_value(1) RESPECT NULLS OVER ()": "FIRST_VALUE doesn't take RESPECT NULLS",
             reading("'value.format' = 'csv', 'value.csv.quote-character' = '|'"): "read the lines as 'raw'",
             reading("'format' = 'raw', 'raw.charset' = 'GBK'"): "DECODE",

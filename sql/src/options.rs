@@ -105,6 +105,13 @@ impl Options {
         self.get(name).map(|option| option.value.clone())
     }
 
+    /// Gives an option the value that it has in `to`, or none. Without a name, all options get theirs.
+    pub fn reset(&mut self, name: Option<&str>, to: &Options) {
+        let is_meant = |option: &Setting| name.is_none_or(|name| option.name == name);
+        self.0.retain(|option| !is_meant(option));
+        self.0.extend(to.0.iter().filter(|option| is_meant(option)).cloned());
+    }
+
     pub fn read<T>(
         &self,
         name: &str,

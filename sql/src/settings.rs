@@ -25,6 +25,7 @@ const MODE: &str = "execution.runtime-mode";
 const TIME_TO_LIVE: &str = "table.exec.state.ttl";
 const IDLE_TIMEOUT: &str = "table.exec.source.idle-timeout";
 const ON_ERROR: &str = "table.exec.on-error";
+const DEAD_LETTERS: &str = "table.exec.dead-letters.path";
 
 const OF_QUERIES: &[&str] = &[
     MODE,
@@ -33,7 +34,7 @@ const OF_QUERIES: &[&str] = &[
     JOIN_PLAN,
     IDLE_TIMEOUT,
     ON_ERROR,
-    "table.exec.dead-letters.path",
+    DEAD_LETTERS,
     TIME_ZONE,
     PARTITION_FOLDERS,
     NOT_NULL_ENFORCER,
@@ -86,8 +87,7 @@ impl Settings {
                 .read(name, |setting| setting.choice(&[(usual, false), (other, true)]))
                 .map(Option::unwrap_or_default)
         };
-        let path =
-            options.text("table.exec.dead-letters.path").unwrap_or("dead-letters.jsonl".to_owned());
+        let path = options.text(DEAD_LETTERS).unwrap_or("dead-letters.jsonl".to_owned());
 
         let settings = Settings {
             zone: zone.filter(|zone| !zone.is_utc()),
@@ -116,11 +116,12 @@ impl Settings {
         has_later_query: bool,
         warnings: &mut Vec<String>,
     ) -> PlanResult {
+        let place = |name| self.options.get(name).and_then(|setting| setting.position);
         if self.zone != earlier.zone {
-            refuse!("a job has only one time zone; set it before the first query");
+            refuse!(at: place(TIME_ZONE), "a job has only one time zone; set it before the first query");
         }
         if self.drops_incomplete_rows != earlier.drops_incomplete_rows {
-            refuse!("'{NOT_NULL_ENFORCER}' holds for a whole job; set it before the first query");
+            refuse!(at: place(NOT_NULL_ENFORCER), "'{NOT_NULL_ENFORCER}' holds for a whole job; set it before the first query");
         }
 
         let changes = [
@@ -129,19 +130,24 @@ impl Settings {
             (COUNTED_ROWS, self.keeps_counted_rows != earlier.keeps_counted_rows),
             (IDLE_TIMEOUT, self.idle_timeout != earlier.idle_timeout),
             (ON_ERROR, self.dead_letters.is_some() != earlier.dead_letters.is_some()),
+            (DEAD_LETTERS, self.options.text(DEAD_LETTERS) != earlier.options.text(DEAD_LETTERS)),
+            (JOIN_PLAN, self.join_plan != earlier.join_plan),
+            (PARTITION_FOLDERS, self.has_partition_folders != earlier.has_partition_folders),
             (REPEATED_CHANGES, self.may_repeat_changes != earlier.may_repeat_changes),
         ];
         for (name, _) in changes.into_iter().filter(|(_, has_changed)| *has_changed) {
-            // Tutorials often switch the mode, and input that ends has the same final answer in both, unless rows are late.
-            if name != MODE && has_later_query && earlier.options.text(name).is_some() {
+            // These leave the answers as they are. For the mode, that holds for input that ends, unless rows are late.
+            let is_harmless = [MODE, DEAD_LETTERS, JOIN_PLAN].contains(&name);
+            if !is_harmless && has_later_query && earlier.options.text(name).is_some() {
                 refuse!(
+                    at: place(name),
                     "a job has only one '{name}', and an earlier query has another; delete the earlier SET, or run these queries as separate scripts"
                 );
             }
 
             // Scripts for version 0.1.1 may rely on a late SET.
             let warning = format!(
-                "'{name}' also applies to the queries before its SET; move it before the first, or split the script"
+                "'{name}' also applies to the queries before its SET, in place of any earlier value; move it before the first, or split the script"
             );
             if !warnings.contains(&warning) {
                 warnings.push(warning);

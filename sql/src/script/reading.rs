@@ -51,8 +51,12 @@ impl Script {
 
         let mut options = Options::default();
         let mut of_previous_query: Option<Options> = None;
+        let mut of_last_query = Options::default();
         let mut last_set = None;
         for (index, statement) in statements.iter().enumerate() {
+            if index == last_query {
+                of_last_query = options.clone();
+            }
             if runs(statement)
                 && let (Some(earlier), Some(set)) =
                     (of_previous_query.replace(options.clone()), last_set.take())
@@ -65,10 +69,9 @@ impl Script {
 
             let applied = statement.parse(None).and_then(|command| match command {
                 Command::Set(setting) => self.set(setting, &mut options),
-                // At its end, a script only tidies up for the next one.
-                Command::Reset(name) if index < last_query => {
-                    let name = name.as_deref().map(present_name);
-                    options.0.retain(|option| name.is_some_and(|name| option.name != name));
+                // At its end, a script only tidies up for the next one. So its last query keeps what it had.
+                Command::Reset(name) => {
+                    options.reset(name.as_deref().map(present_name), &of_last_query);
                     Ok(())
                 }
                 _ => Ok(()),
@@ -109,11 +112,11 @@ impl Script {
 
     fn set(&mut self, mut setting: Setting, options: &mut Options) -> PlanResult {
         self.expand(std::slice::from_mut(&mut setting))?;
-        options.0.retain(|earlier| earlier.name != present_name(&setting.name));
-        let Some(setting) = translate(setting, &mut self.warnings)? else { return Ok(()) };
+        let name = present_name(&setting.name).to_owned();
+        let new = Options(translate(setting, &mut self.warnings)?.into_iter().collect());
+        Settings::new(new.clone())?;
 
-        Settings::new(Options(vec![setting.clone()]))?;
-        options.0.push(setting);
+        options.reset(Some(&name), &new);
         Ok(())
     }
 
