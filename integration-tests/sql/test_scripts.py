@@ -85,6 +85,11 @@ class Settings(Refusing):
             ended = attempt(f"{OUT} {TTL} = 7d; {INSERT} {rest}", "--check")
             self.assertEqual((ended.returncode, ended.stderr.count("ttl")), (0, 0), rest)
 
+    def test_a_reset_between_two_queries_is_named(self) -> None:
+        rest = f"{INSERT}\nRESET; SET pipeline.name = x; {INSERT}"
+        self.assertRegex(attempt(f"{OUT} {TTL} = 7d; {rest}", "--check").stderr, "line 1, .* only one")
+        self.assertIn("the RESET of", attempt(f"{OUT} SET execution.runtime-mode = batch; {rest}", "--check").stderr)
+
     def test_a_second_value_is_reported_once_at_its_line(self) -> None:
         for value, words in {"1s": "only one", "soon": "invalid"}.items():
             script = f"{OUT} {TTL} = 7d; {INSERT}\n{TTL} = {value};\nSET pipeline.name = x; {INSERT}"

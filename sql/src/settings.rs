@@ -116,7 +116,7 @@ impl Settings {
         has_later_query: bool,
         warnings: &mut Vec<String>,
     ) -> PlanResult {
-        let place = |name| self.options.get(name).and_then(|setting| setting.position);
+        let place = |name| self.options.get(name).or(earlier.options.get(name))?.position;
         if self.zone != earlier.zone {
             refuse!(at: place(TIME_ZONE), "a job has only one time zone; set it before the first query");
         }
@@ -146,9 +146,14 @@ impl Settings {
             }
 
             // Scripts for version 0.1.1 may rely on a late SET.
-            let warning = format!(
-                "'{name}' also applies to the queries before its SET, in place of any earlier value; move it before the first, or split the script"
-            );
+            let warning = match self.options.get(name) {
+                Some(_) => format!(
+                    "'{name}' also applies to the queries before its SET, in place of any earlier value; move it before the first, or split the script"
+                ),
+                None => format!(
+                    "the RESET of '{name}' also applies to the queries before it; delete it, or split the script"
+                ),
+            };
             if !warnings.contains(&warning) {
                 warnings.push(warning);
             }

@@ -52,16 +52,14 @@ impl Script {
         let mut options = Options::default();
         let mut of_previous_query: Option<Options> = None;
         let mut of_last_query = Options::default();
-        let mut last_set = None;
         for (index, statement) in statements.iter().enumerate() {
             if index == last_query {
                 of_last_query = options.clone();
             }
             if runs(statement)
-                && let (Some(earlier), Some(set)) =
-                    (of_previous_query.replace(options.clone()), last_set.take())
+                && let Some(earlier) = of_previous_query.replace(options.clone())
             {
-                self.check_change(earlier, &options, set, true);
+                self.check_change(earlier, &options, true);
             }
             if statement.purpose() != Purpose::Sets {
                 continue;
@@ -76,7 +74,6 @@ impl Script {
                 }
                 _ => Ok(()),
             });
-            last_set = Some(statement);
 
             self.problems.extend(applied.err().map(|problem| statement.locate(problem)));
             if statement.has_run {
@@ -84,8 +81,8 @@ impl Script {
             }
         }
 
-        if let Some((earlier, set)) = of_previous_query.zip(last_set) {
-            self.check_change(earlier, &options, set, false);
+        if let Some(earlier) = of_previous_query {
+            self.check_change(earlier, &options, false);
         }
         match Settings::new(options) {
             Ok(settings) => self.settings = settings,
@@ -94,20 +91,14 @@ impl Script {
     }
 
     /// Compares the settings of a query with those of the next one, or with those at the end of the script.
-    fn check_change(
-        &mut self,
-        earlier: Options,
-        later: &Options,
-        last_set: &Statement,
-        has_later_query: bool,
-    ) {
+    fn check_change(&mut self, earlier: Options, later: &Options, has_later_query: bool) {
         let (Ok(earlier), Ok(later)) = (Settings::new(earlier), Settings::new(later.clone()))
         else {
             return;
         };
 
         let checked = later.check_follows(&earlier, has_later_query, &mut self.warnings);
-        self.problems.extend(checked.err().map(|problem| last_set.locate(problem)));
+        self.problems.extend(checked.err());
     }
 
     fn set(&mut self, mut setting: Setting, options: &mut Options) -> PlanResult {
