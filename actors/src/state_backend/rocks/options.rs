@@ -37,8 +37,8 @@ const PARTITION_SIZE: usize = 16 << 10;
 /// Largest block and partition of states with a filter in front. Their remaining lookups hardly ever find a block in the
 /// cache, and would decompress 64 KiB for one entry.
 const FILTERED_BLOCK_SIZE: usize = 4 << 10;
-/// Size at which RocksDB starts a new manifest: each checkpoint contains a copy of it.
-const MANIFEST_SIZE: usize = 256 << 10;
+/// The smallest size at which RocksDB starts a new manifest. Each checkpoint has a copy of it, also one that only adds to a log.
+const MANIFEST_SIZE: usize = 8 << 10;
 /// Size at which RocksDB starts a new file for its own log. The previous one stays.
 const LOG_SIZE: usize = 512 << 10;
 /// The fewest background threads of RocksDB for all databases together.
@@ -47,8 +47,9 @@ const MIN_BACKGROUND_JOBS: u64 = 2;
 const TABLE_BYTES_PER_JOB: u64 = 256 << 20;
 /// Bytes that a compaction reads ahead in each of its files, of which it may have hundreds.
 const COMPACTION_READ_BYTES: usize = 256 << 10;
-/// Closes a database without writing its buffers to files, which are deleted next. The crate has no setter for it.
-const NO_FLUSH_AT_SHUTDOWN: &str = "avoid_flush_during_shutdown=true";
+/// The options for which the crate has no setter. A database closes without writing its buffers to files, which are deleted
+/// next, and starts a new manifest once that has doubled.
+const FURTHER_OPTIONS: &str = "avoid_flush_during_shutdown=true;max_manifest_space_amp_pct=100";
 
 /// Returns the number of sorted runs at which RocksDB itself compacts a shard.
 pub(super) fn shard_compaction_trigger(shard: u32) -> u32 {
@@ -107,7 +108,7 @@ impl SharedResources {
 
     fn options(&self, write_buffer: u64, compaction_trigger: i32, is_filtered: bool) -> Options {
         let mut options =
-            Options::default().get_options_from_string(NO_FLUSH_AT_SHUTDOWN).unwrap_or_default();
+            Options::default().get_options_from_string(FURTHER_OPTIONS).unwrap_or_default();
         options.create_if_missing(true);
         options.create_missing_column_families(true);
 

@@ -275,6 +275,22 @@ fn checkpoints_add_hardly_anything_to_the_log_of_rocksdb() {
 }
 
 #[test]
+fn the_manifest_of_a_small_state_stays_small() {
+    let folder = temporary();
+    let state = coordinator(folder.path(), 60_000);
+    let storage = MemoryStorage::default();
+    let ((mut table, _spill), mut model) = (spilled(&state), Model::new());
+    let mut traffic = Traffic(7);
+
+    for id in 1..150 {
+        (0..20).for_each(|_| traffic.change(&mut table, &mut model, 100));
+        let (image, _) = save(&mut table, id, 1, &storage, |_| {});
+        let bytes = files(&image).manifest.len();
+        assert!(bytes < 20_000, "checkpoint {id} has a manifest of {bytes} bytes");
+    }
+}
+
+#[test]
 fn a_damaged_or_missing_file_is_named_and_the_failed_restore_leaves_nothing_behind() {
     let folder = temporary();
     let state = coordinator(folder.path(), 1 << 20);
