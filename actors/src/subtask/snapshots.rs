@@ -10,7 +10,7 @@ use actix::prelude::*;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tidegate_engine::checkpoint::incremental::{delete_files, upload_files};
+use tidegate_engine::checkpoint::incremental::{EarlyUpload, delete_files, upload_files};
 use tidegate_engine::checkpoint::log::name_log_files;
 use tidegate_engine::checkpoint::progress::{self, Evidence, Listening};
 use tidegate_engine::checkpoint::retention::delete_aborted;
@@ -187,7 +187,7 @@ impl SubtaskCheckpointCoordinator {
         let progress = self.progress.clone();
         // The subtask processes records while its snapshot is written.
         tokio::task::spawn_blocking(move || {
-            let _listening =
+            let listening =
                 Listening::start(Some(Arc::new(move |evidence| progress.advance(evidence))));
             let id = snapshot.barrier.id;
             failpoint!("snapshots::before_write");
@@ -210,6 +210,10 @@ impl SubtaskCheckpointCoordinator {
                 },
             };
             coordinator.do_send(CheckpointEvent(event));
+
+            // What follows is no progress of a pending checkpoint.
+            drop(listening);
+            upload_early(&*target.storage, snapshot);
         });
     }
 
@@ -225,6 +229,19 @@ impl SubtaskCheckpointCoordinator {
     /// Returns `true` if the subtask may end now.
     pub fn may_end(&self, subtask: &mut Subtask) -> Result<bool> {
         Ok(self.released && (!self.last || subtask.committed()?))
+    }
+}
+
+/// Uploads the exports that later checkpoints will name.
+fn upload_early(storage: &dyn CheckpointStorage, snapshot: TaskStateSnapshot) {
+    let id = snapshot.barrier.id;
+    let uploads = EarlyUpload::all_of(&snapshot);
+    drop(snapshot);
+
+    for upload in uploads {
+        if let Err(error) = upload.run(storage, id) {
+            tracing::warn!("the next checkpoint must upload the files of a state itself: {error}");
+        }
     }
 }
 

@@ -4,7 +4,7 @@
 //! checkpoint uploads the files that the storage doesn't have yet, each under a random name, and refers to the others.
 //! Names in the local store mean nothing to another attempt, so they are never used in the storage.
 
-pub use super::uploads::{LocalFiles, SharedFile, UploadedFiles, delete_files};
+pub use super::uploads::{EarlyUpload, LocalFiles, SharedFile, UploadedFiles, delete_files};
 
 use super::barrier::{BarrierKind, CheckpointId};
 use super::checksum::Checksum;
@@ -76,6 +76,9 @@ pub struct IncrementalSnapshot {
     /// The state's log, until the index names its files.
     #[serde(skip)]
     pub log: LogSnapshot,
+    /// The upload of a newer export, for later checkpoints.
+    #[serde(skip)]
+    pub early_upload: EarlyUpload,
 }
 
 /// A handle of local files; `None` once they are uploaded.

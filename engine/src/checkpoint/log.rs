@@ -5,6 +5,7 @@
 //!
 //! The log of a state in memory begins with all its entries. That of a spilled state continues the latest export of its store.
 
+mod exports;
 mod manifest;
 mod memory;
 mod operator;
@@ -15,13 +16,14 @@ mod spilled;
 mod tests;
 mod writer;
 
+pub(crate) use exports::{ExportSchedule, StoreLog};
 pub use manifest::LiveSlices;
 pub(crate) use manifest::LogManifest;
 pub use memory::{FileMark, LogId, LoggedState};
 pub(crate) use operator::OperatorLogs;
 pub use piece::PieceBuilder;
 pub(crate) use reader::{GroupChanges, NewestFirst, replay};
-pub(crate) use spilled::{ExportSchedule, StoreLog, import_with_log, scan_with_log};
+pub(crate) use spilled::{import_with_log, scan_with_log};
 pub use writer::{LogSnapshot, name_log_files};
 
 use std::time::Duration;

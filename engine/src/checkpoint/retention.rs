@@ -12,7 +12,7 @@
 //! * A shared file is deleted when no remaining checkpoint names it. A checkpoint that names a
 //!   deleted file can't become complete.
 //! * An aborted checkpoint counts as incomplete, even if its metadata arrive later. Its shared files are *spare*: later
-//!   checkpoints may name them, until one is complete.
+//!   checkpoints may name them, until one is complete. So are the files of an early upload, whose checkpoint is still far off.
 //! * A file that no metadata names is an orphan. It is deleted when it is older than any pending
 //!   checkpoint can be.
 

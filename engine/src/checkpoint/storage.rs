@@ -5,7 +5,7 @@
 //! <root>/<job>/chk-7/_metadata           published last: with it the checkpoint is complete
 //! <root>/<job>/chk-7/_aborted            the checkpoint never counts, even if its metadata arrive late
 //! <root>/<job>/savepoint-8-<random>/...  a savepoint, the same inside, and its shared/<random>
-//! <root>/<job>/shared/7-<random>         a file that checkpoint 7 has uploaded, and that later ones may name
+//! <root>/<job>/shared/7-<random>         a file that was uploaded for checkpoint 7, and that others may name
 //! <root>/<job>/shared/7-<random>.changes the same for a log of changes, to which later ones may append
 //! <root>/<job>/stopped-8                 the location of the savepoint that ended the job
 //! <root>/<job>/job-id                    the job's id, which moves with its checkpoints

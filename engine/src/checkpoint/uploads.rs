@@ -4,12 +4,17 @@
 //! checkpoint is complete without it, [`retention`](super::retention) deletes it, and a checkpoint that still names it can't
 //! be published.
 
+mod early;
+
+pub use early::EarlyUpload;
+pub(crate) use early::PlannedUpload;
+
 use super::barrier::{CheckpointId, Notice};
 use super::checksum::Checksum;
 use super::error::CheckpointError;
 use super::metadata::FileRef;
 use super::progress;
-use super::storage::{CheckpointStorage, shared_path};
+use super::storage::{CheckpointStorage, Put, shared_path};
 use super::transfers::transfer_all;
 use crate::sync::Mutex;
 use serde::{Deserialize, Serialize};
@@ -29,7 +34,7 @@ const LARGE_FILE_BYTES: u64 = 4 << 20;
 pub struct SharedFile {
     /// The name of the file in the manifest.
     pub name: String,
-    /// The checkpoint that the file was uploaded for.
+    /// The checkpoint that the file was uploaded for. After an [`EarlyUpload`], earlier ones may name it too.
     pub since: CheckpointId,
     /// The file; its path is relative to the job's folder.
     pub file: FileRef,
@@ -84,6 +89,8 @@ struct UploadedIndex {
     under_way: BTreeMap<CheckpointId, ByName>,
     /// The newest checkpoint that was aborted.
     aborted: CheckpointId,
+    /// The newest checkpoint that is complete.
+    completed: CheckpointId,
 }
 
 fn by_name(files: &[SharedFile]) -> ByName {
@@ -118,14 +125,19 @@ impl UploadedFiles {
 
     /// Handles the outcome of a checkpoint.
     pub fn notify_checkpoint(&self, notice: Notice) {
-        let mut index = self.0.index.lock();
+        let index = &mut *self.0.index.lock();
         let id = match notice {
             Notice::Completed { id, .. } => {
                 // Retention may delete all earlier files that this checkpoint doesn't name.
                 if let Some(files) = index.under_way.remove(&id) {
                     index.complete = files;
                 }
-                index.spare.retain(|_, spare| spare.since > id);
+                // A file of an early upload is no longer spare once a checkpoint holds it: it is deleted with the last one.
+                let held = &index.complete;
+                index
+                    .spare
+                    .retain(|name, spare| spare.since > id && held.get(name) != Some(&*spare));
+                index.completed = index.completed.max(id);
                 id
             }
             Notice::Aborted { id } => {
@@ -218,47 +230,64 @@ impl<'a> Uploader<'a> {
         }
     }
 
-    /// Copies a local file into the storage, chunk by chunk.
+    /// Copies a local file into the storage.
     fn upload(&self, name: &str) -> Result<SharedFile, CheckpointError> {
+        let path = shared_path(self.storage, self.id);
+
+        let mut copied = None;
+        let mut turn = None;
+        self.storage.write_stream(&path, &mut |put| {
+            let mut length = 0;
+            copied = Some(self.copy(name, &path, &mut |chunk| {
+                length += chunk.len() as u64;
+                if length > LARGE_FILE_BYTES {
+                    turn.get_or_insert_with(|| self.large.lock());
+                }
+                put(chunk)
+            })?);
+            Ok(())
+        })?;
+        let shared = copied.expect("a storage asks for the content of a file that it has written");
+
+        if self.local.are_rarely_restored() {
+            self.storage.release_cache(&path);
+        }
+        self.fresh.lock().push(shared.file.clone());
+        Ok(shared)
+    }
+
+    /// Hands a local file to `put`, chunk by chunk. Returns its description as the file at `path`.
+    fn copy(
+        &self,
+        name: &str,
+        path: &str,
+        put: &mut Put<'_>,
+    ) -> Result<SharedFile, CheckpointError> {
         let unreadable = |reason| CheckpointError::Failed {
             action: "read the state's file",
             path: name.to_owned(),
             reason,
             advice: "look at the disk of the state's folder",
         };
-        let path = shared_path(self.storage, self.id);
+        let mut local = self.local.open(name).map_err(unreadable)?;
 
         let mut hash = Checksum::begin();
         let mut length = 0;
         let mut chunk = Vec::new();
-        let mut turn = None;
-        self.storage.write_stream(&path, &mut |put| {
-            let mut file = self.local.open(name).map_err(unreadable)?;
-            hash = Checksum::begin();
-            length = 0;
-
-            loop {
-                chunk.clear();
-                let read = file.by_ref().take(CHUNK_BYTES).read_to_end(&mut chunk);
-                if read.map_err(|error| unreadable(error.to_string()))? == 0 {
-                    return Ok(());
-                }
-
-                hash.update(&chunk);
-                length += chunk.len() as u64;
-                if length > LARGE_FILE_BYTES {
-                    turn.get_or_insert_with(|| self.large.lock());
-                }
-                put(&chunk)?;
-                progress::step_done();
+        loop {
+            chunk.clear();
+            let read = local.by_ref().take(CHUNK_BYTES).read_to_end(&mut chunk);
+            if read.map_err(|error| unreadable(error.to_string()))? == 0 {
+                break;
             }
-        })?;
 
-        if self.local.are_rarely_restored() {
-            self.storage.release_cache(&path);
+            hash.update(&chunk);
+            length += chunk.len() as u64;
+            put(&chunk)?;
+            progress::step_done();
         }
-        let file = FileRef { path, length, checksum: Checksum::end(&hash) };
-        self.fresh.lock().push(file.clone());
+
+        let file = FileRef { path: path.to_owned(), length, checksum: Checksum::end(&hash) };
         Ok(SharedFile { name: name.to_owned(), since: self.id, file })
     }
 }

@@ -4,6 +4,7 @@ mod async_calls;
 mod attempt_log;
 mod chaos;
 mod claims;
+mod exports;
 mod failpoints;
 mod growth;
 mod larger_than_memory;

@@ -1,8 +1,8 @@
 //! Decides for each state of an operator whether a checkpoint continues its log, begins one, or does without.
 
 use super::LogLimits;
+use super::exports::ExportSchedule;
 use super::memory::{LoggedState, MemoryLog};
-use super::spilled::ExportSchedule;
 use crate::checkpoint::keyed::KeyedSection;
 use crate::error::Result;
 use std::collections::HashMap;

@@ -14,11 +14,11 @@ use crate::error::{Error, Result};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The most bytes and writes between two exports. A restore holds them in memory.
+/// The bytes and writes after which a store exports again. A restore holds up to twice as many in memory.
 const MAX_LOGGED_BYTES: usize = 16 << 20;
 const MAX_LOGGED_WRITES: usize = 200_000;
 
-/// The most deleted ranges between two exports. Each slows down the reads of RocksDB until an export flushes it.
+/// The same for deleted ranges. Each slows down the reads of RocksDB until an export flushes it.
 const MAX_LOGGED_RANGES: usize = 4096;
 
 /// The size of the batches in which a restore repeats the writes.
@@ -31,21 +31,12 @@ enum Write {
     DeleteRange,
 }
 
-/// Tells a backing store when it must export.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ExportSchedule {
-    /// The number of the present checkpoint among those of the operator.
-    pub checkpoint: u64,
-    /// The number of checkpoints that share an export.
-    pub period: u64,
-}
-
 /// An export of a backing store, and the writes since its start.
-pub(crate) struct StoreLog {
+pub(super) struct ExportLog {
+    /// The checkpoint that has started the export, by its number among those of the operator.
+    pub first_checkpoint: u64,
     /// `None` until the export is complete.
     export: Option<IncrementalSnapshot>,
-    /// The checkpoints that may still use the export.
-    checkpoints: std::ops::Range<u64>,
     writer: LogWriter,
     /// The writes since the latest piece.
     unsaved: KeyedSection,
@@ -54,12 +45,12 @@ pub(crate) struct StoreLog {
     ranges: usize,
 }
 
-impl StoreLog {
+impl ExportLog {
     /// Begins a log at the start of an export.
-    pub fn begin(ExportSchedule { checkpoint, period }: ExportSchedule, groups: u32) -> Self {
-        StoreLog {
+    pub fn begin(first_checkpoint: u64, groups: u32) -> Self {
+        ExportLog {
+            first_checkpoint,
             export: None,
-            checkpoints: checkpoint + 1..checkpoint + period,
             writer: LogWriter::default(),
             unsaved: KeyedSection::new(groups),
             bytes: 0,
@@ -68,28 +59,34 @@ impl StoreLog {
         }
     }
 
-    pub fn set_export(&mut self, export: &IncrementalSnapshot) {
+    /// Takes the finished export. Returns `false` if it has failed.
+    pub fn set_export(&mut self, export: &IncrementalSnapshot) -> bool {
         let has_failed = export.local.0.as_ref().is_some_and(|files| files.names().is_err());
         self.export = (!has_failed).then(|| export.clone());
+        !has_failed
     }
 
-    /// Adds a batch. Returns `false` if the log must end, because an export is cheaper by now.
-    pub fn record(&mut self, batch: &WriteBatch) -> Result<bool> {
+    /// Counts a batch against the limits, before it is recorded.
+    pub fn count(&mut self, batch: &WriteBatch) {
         self.bytes += batch.bytes();
         self.writes += batch.len();
-        if self.bytes > MAX_LOGGED_BYTES || self.writes > MAX_LOGGED_WRITES {
-            return Ok(false);
-        }
+        self.ranges += batch.iter().filter(|op| matches!(op, WriteOp::DeleteRange(..))).count();
+    }
 
+    /// Returns `true` if the log exceeds one of its limits by this factor.
+    pub fn exceeds_limits(&self, factor: usize) -> bool {
+        self.bytes > factor * MAX_LOGGED_BYTES
+            || self.writes > factor * MAX_LOGGED_WRITES
+            || self.ranges > factor * MAX_LOGGED_RANGES
+    }
+
+    pub fn record(&mut self, batch: &WriteBatch) -> Result {
         let mut header = Vec::new();
         for change in batch.iter() {
             let (write, key, rest) = match change {
                 WriteOp::Put(key, value) => (Write::Put, key, value),
                 WriteOp::Delete(key) => (Write::Delete, key, &[][..]),
-                WriteOp::DeleteRange(from, until) => {
-                    self.ranges += 1;
-                    (Write::DeleteRange, from, until)
-                }
+                WriteOp::DeleteRange(from, until) => (Write::DeleteRange, from, until),
             };
 
             // Each key begins with its key group, and no range goes beyond one.
@@ -98,23 +95,22 @@ impl StoreLog {
             encode_into(&(write, key.len(), rest.len()), &mut header)?;
             self.unsaved.put_encoded(group.into(), &[&header, key, rest]);
         }
-        Ok(self.ranges <= MAX_LOGGED_RANGES)
+        Ok(())
     }
 
-    /// Returns the export with all writes so far; `None` if the store must export again.
-    pub fn snapshot(&mut self, schedule: ExportSchedule) -> Result<Option<IncrementalSnapshot>> {
-        // After a checkpoint that has done without the log, retention may have deleted its file.
-        let is_next = self.checkpoints.next() == Some(schedule.checkpoint);
-        let Some(export) = self.export.as_ref().filter(|_| is_next && !self.writer.has_failed())
-        else {
-            return Ok(None);
-        };
-
-        if self.unsaved.entries() > 0 {
-            let empty = self.unsaved.fresh();
-            self.writer.push(PieceBuilder::new(std::mem::replace(&mut self.unsaved, empty)))?;
+    /// Makes a piece of the writes since the previous one.
+    pub fn finish_piece(&mut self) -> Result {
+        if self.unsaved.entries() == 0 {
+            return Ok(());
         }
-        Ok(Some(self.writer.add_to(export.clone())))
+        let empty = self.unsaved.fresh();
+        self.writer.push(PieceBuilder::new(std::mem::replace(&mut self.unsaved, empty)))
+    }
+
+    /// Returns the export with all finished pieces; `None` if the export is missing, or a piece could not be stored.
+    pub fn files(&self) -> Option<IncrementalSnapshot> {
+        let export = self.export.as_ref().filter(|_| !self.writer.has_failed())?;
+        Some(self.writer.add_to(export.clone()))
     }
 }
 

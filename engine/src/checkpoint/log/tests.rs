@@ -1,5 +1,7 @@
 //! Logs against a model, their costs, and their damage. The simulation of whole jobs adds windows and concurrent checkpoints.
 
+mod exports;
+mod file_store;
 mod job;
 
 use super::LogLimits;
@@ -31,6 +33,7 @@ enum Step {
     Abort,
     AbortAfterStoring,
     Spill,
+    UploadEarly,
     Checkpoint { parallelism: u32, spills: bool },
 }
 
@@ -46,22 +49,28 @@ fn step() -> impl Strategy<Value = Step> {
         5 => Just(Step::Abort),
         2 => Just(Step::AbortAfterStoring),
         1 => Just(Step::Spill),
+        8 => Just(Step::UploadEarly),
         15 => (1..4u32, any::<bool>())
             .prop_map(|(parallelism, spills)| Step::Checkpoint { parallelism, spills }),
     ]
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(32))]
+    #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
     fn each_checkpoint_has_the_state_at_its_barrier(
         keys in prop_oneof![0..28u32, 45..56u32, 100..112u32],
         appends in any::<bool>(),
+        starts_spilled in any::<bool>(),
+        checkpoints_per_export in 2..6u64,
         steps in prop::collection::vec(step(), 0..300),
     ) {
-        let mut job = Job::new(keys, LogLimits { appends, ..LIMITS });
+        let mut job = Job::new(keys, LogLimits { appends, checkpoints_per_export, ..LIMITS });
         (0..keys).for_each(|key| job.toggle_timer(1, key));
+        if starts_spilled {
+            job.states.spill();
+        }
 
         for (number, step) in steps.into_iter().enumerate() {
             match step {
@@ -76,6 +85,7 @@ proptest! {
                     job.abort();
                     job.states.spill();
                 }
+                Step::UploadEarly => job.upload_early()?,
                 Step::Checkpoint { parallelism, spills } => {
                     job.checkpoint()?;
                     prop_assert_eq!(&job.restore(parallelism, spills)?, &job.saved);

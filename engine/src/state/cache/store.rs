@@ -6,7 +6,7 @@
 use super::slots::{KeyLayout, split_group};
 use crate::checkpoint::backing_store::{BackingStore, Export, MemoryReservation, Scan, WriteBatch};
 use crate::checkpoint::codec::{decode, encode_into};
-use crate::checkpoint::log::{StoreLog, import_with_log, scan_with_log};
+use crate::checkpoint::log::{ExportSchedule, StoreLog, import_with_log, scan_with_log};
 use crate::checkpoint::stream::{ENTRIES, EntryStream};
 use crate::checkpoint::{IncrementalSnapshot, Key, KeyedSection, RestoredFiles, StateValue};
 use crate::error::Result;
@@ -298,8 +298,14 @@ impl WriteBackStore {
     ) -> Result<bool> {
         self.write_changes()?;
 
-        if into.shares_files() && self.continue_log(into)? {
-            self.snapshot = Snapshot::None;
+        if into.shares_files()
+            && let Some(files) = self.continue_log(into.export_schedule)?
+        {
+            if let Some(awaited) = self.export_if_due()? {
+                self.snapshot = Snapshot::Export(awaited);
+                return Ok(false);
+            }
+            self.put_files(into, files);
             self.release();
             return Ok(true);
         }
@@ -328,19 +334,36 @@ impl WriteBackStore {
         Ok(streams)
     }
 
-    /// Saves the state as its latest export and the writes since then. Returns `false` if a new export is due.
-    fn continue_log(&mut self, into: &mut KeyedSection) -> Result<bool> {
-        let Some((mut log, schedule)) = self.log.take().zip(into.export_schedule) else {
-            return Ok(false);
-        };
-        let Some(mut files) = log.snapshot(schedule)? else {
-            return Ok(false);
+    /// Returns the state as an earlier export and the writes since then; `None` if the log has ended.
+    fn continue_log(
+        &mut self,
+        schedule: Option<ExportSchedule>,
+    ) -> Result<Option<IncrementalSnapshot>> {
+        let Some((mut log, schedule)) = self.log.take().zip(schedule) else {
+            return Ok(None);
         };
 
-        files.index.entries = self.backing.estimate();
+        let files = log.snapshot(schedule)?;
+        self.log = files.is_some().then_some(log);
+        Ok(files)
+    }
+
+    /// Starts the export to which the log moves on. Returns it if the snapshot must wait for it.
+    fn export_if_due(&mut self) -> Result<Option<Box<dyn Export>>> {
+        let Some(log) = self.log.as_mut().filter(|log| log.needs_successor()) else {
+            return Ok(None);
+        };
+        Ok(self.backing.export()?.and_then(|export| log.begin_successor(export)))
+    }
+
+    /// Completes the snapshot with these files.
+    fn put_files(&mut self, into: &mut KeyedSection, mut files: IncrementalSnapshot) {
+        // The export only knows its own entries.
+        if !files.log.is_empty() {
+            files.index.entries = self.backing.estimate();
+        }
         into.put_files(files);
-        self.log = Some(log);
-        Ok(true)
+        self.snapshot = Snapshot::None;
     }
 
     /// Continues a snapshot after its flush, by about `budget` entries. They go through `transform`. Returns `true`
@@ -364,11 +387,11 @@ impl WriteBackStore {
                 None => into.wait(true),
             },
             Snapshot::Exported(files) => {
+                let mut files = std::mem::take(&mut **files);
                 if let Some(log) = &mut self.log {
-                    log.set_export(files);
+                    files = log.add_export(files);
                 }
-                into.put_files(std::mem::take(&mut **files));
-                self.snapshot = Snapshot::None;
+                self.put_files(into, files);
                 return Ok(true);
             }
             Snapshot::Copy(scan) => {

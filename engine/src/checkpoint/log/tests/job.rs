@@ -1,20 +1,22 @@
 //! A job of one operator with a table and timers, whose checkpoints are stored, retained and restored as real ones are.
 
-use crate::checkpoint::backing_store::BackingStoreFactory;
+use super::file_store::FileStore;
+use crate::checkpoint::backing_store::StateMemory;
 use crate::checkpoint::codec::{decode, decode_from};
+use crate::checkpoint::incremental::{EarlyUpload, upload_files};
 use crate::checkpoint::log::{LogLimits, OperatorLogs, name_log_files};
 use crate::checkpoint::retention::{self, CheckpointRegistry, Retention, StorageRegistry};
 use crate::checkpoint::storage::checkpoint_folder;
 use crate::checkpoint::visitor::SnapshotBuilder;
 use crate::checkpoint::{
     Barrier, BarrierKind, CheckpointError, CheckpointId, CheckpointMetadata, FilesOrigin, Identity,
-    StateVisitor, TaskStateSnapshot, Timing, latest, write_image,
+    Notice, StateVisitor, TaskStateSnapshot, Timing, UploadedFiles, latest, write_image,
 };
 use crate::error::Result;
 use crate::hash::key_hash;
 use crate::saved_state::SavedJob;
 use crate::state::{BackedTable, TimerQueue};
-use crate::testing::{MemorySpill, MemoryStorage};
+use crate::testing::MemoryStorage;
 use crate::time::Timestamp;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,6 +34,8 @@ pub struct Model {
 pub struct States {
     pub values: BackedTable<u32, String>,
     timers: TimerQueue<u32>,
+    /// The files of each backing store.
+    uploaded: Vec<UploadedFiles>,
 }
 
 impl States {
@@ -42,11 +46,15 @@ impl States {
     }
 
     pub fn spill(&mut self) {
-        let spill = MemorySpill::new(2_000).sharing_files(true);
-        let mut open = |name: &str| {
-            Ok((KEY_GROUPS, spill.open(UID, name, KEY_GROUPS)?, spill.memory().claim()))
+        let memory = StateMemory::new(2_000);
+        let mut opened = Vec::new();
+        let mut open = |_: &str| {
+            let uploaded = UploadedFiles::default();
+            opened.push(uploaded.clone());
+            Ok((KEY_GROUPS, FileStore::open(uploaded), memory.claim()))
         };
         self.visit(StateVisitor::spill(&mut open)).unwrap();
+        self.uploaded.extend(opened);
     }
 }
 
@@ -58,6 +66,10 @@ pub struct Job {
     pub saved: Model,
     /// The bytes that all checkpoints have added to logs.
     pub logged_bytes: u64,
+    /// The number of files that checkpoints have uploaded before their acknowledgement.
+    pub uploaded_files: usize,
+    /// The uploads that checkpoints have asked for.
+    early_uploads: Vec<(CheckpointId, EarlyUpload)>,
     limits: LogLimits,
     logs: OperatorLogs,
     pending: Option<(SnapshotBuilder, Model)>,
@@ -72,6 +84,8 @@ impl Job {
             model: Model::default(),
             saved: Model::default(),
             logged_bytes: 0,
+            uploaded_files: 0,
+            early_uploads: Vec::new(),
             limits,
             logs: OperatorLogs::default(),
             pending: None,
@@ -83,7 +97,10 @@ impl Job {
 
     /// Sets a value of 100 bytes.
     pub fn set(&mut self, key: u32, value: usize) {
-        let value = format!("{value:>96}");
+        self.set_text(key, format!("{value:>96}"));
+    }
+
+    pub fn set_text(&mut self, key: u32, value: String) {
         self.states.values.set(key_hash(&key), key, value.clone()).unwrap();
         self.states.visit(StateVisitor::enforce_memory_limit()).unwrap();
         self.model.values.insert(key, value);
@@ -146,10 +163,21 @@ impl Job {
             timing: Timing::default(),
             positions: Vec::new(),
         };
+        let id = image.barrier.id;
+        self.early_uploads
+            .extend(EarlyUpload::all_of(&image).into_iter().map(|upload| (id, upload)));
+        self.uploaded_files += upload_files(&*self.storage, id, &mut image)?.len();
         for log in name_log_files(&*self.storage, &mut image) {
             self.logged_bytes += log.store(&*self.storage)?;
         }
         Ok((image, model))
+    }
+
+    /// Runs all uploads that checkpoints have asked for. Returns the first error.
+    pub fn upload_early(&mut self) -> Result<(), CheckpointError> {
+        let uploads = self.early_uploads.drain(..);
+        let results: Vec<_> = uploads.map(|(id, upload)| upload.run(&*self.storage, id)).collect();
+        results.into_iter().collect()
     }
 
     /// Completes a checkpoint, and deletes all that it doesn't need.
@@ -165,6 +193,8 @@ impl Job {
         assert_eq!(retention::missing_files(storage, &registry, &metadata)?, [""; 0]);
         registry.record(&checkpoint_folder(id), &metadata)?;
         self.saved = model;
+        let notice = Notice::Completed { id, last: false };
+        self.states.uploaded.iter().for_each(|uploaded| uploaded.notify_checkpoint(notice));
 
         let retention = Retention { retain: 1, ..Retention::default() };
         retention::delete_subsumed(storage, &registry, &retention, Timestamp::MAX)?;
@@ -201,7 +231,7 @@ impl Job {
     /// Returns all that the state tools find in the newest checkpoint.
     pub fn export(&self) -> Result<Model> {
         let folder = latest(&*self.storage).unwrap().folder;
-        let open = |uid: &str, name: &str, groups| MemorySpill::new(0).open(uid, name, groups);
+        let open = |_: &str, _: &str, _| Ok(FileStore::open(UploadedFiles::default()));
 
         let mut all = Model::default();
         for state in SavedJob::open(self.storage.clone(), &folder, Arc::new(open))?.states() {
