@@ -19,6 +19,7 @@ pub use crate::checkpoint_storage::CheckpointLocation;
 use crate::checkpoints::handover::HandoverBoard;
 use crate::checkpoints::ledger::{CheckpointLedger, LedgerProgress};
 use crate::monitoring::journal::JobStatus;
+use deletion::Doomed;
 use export::Holds;
 use logs::LogWatch;
 use std::fmt;
@@ -106,8 +107,8 @@ pub struct Checkpointing {
     pub ledger: Option<Arc<dyn CheckpointLedger>>,
     ledger_progress: Arc<LedgerProgress>,
     registry: Arc<dyn CheckpointRegistry>,
-    /// The checkpoints that are being deleted. It is locked during a publication, which must not take over their files.
-    doomed: Arc<Mutex<Vec<CheckpointId>>>,
+    /// Locked during a publication, which must not take over the files of these checkpoints.
+    doomed: Arc<Mutex<Doomed>>,
     /// Held during a deletion, so that the last one of a job waits for an earlier one.
     deletion_lock: Arc<Mutex<()>>,
     /// `true` once an attempt has found that this program puts keys into other key groups than an earlier one.

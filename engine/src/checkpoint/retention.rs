@@ -82,48 +82,73 @@ pub fn files_of<'a>(recorded: impl IntoIterator<Item = &'a Recorded>) -> BTreeSe
     recorded.into_iter().flat_map(|checkpoint| &checkpoint.files).map(String::as_str).collect()
 }
 
+/// Returns the files of these checkpoints whose paths have a later number. They are from early uploads, and look like spare ones.
+pub fn early_files(recorded: &[&Recorded]) -> BTreeSet<String> {
+    let newest = recorded.iter().map(|checkpoint| checkpoint.id).max();
+    let files = files_of(recorded.iter().copied()).into_iter();
+    files.filter(|path| uploaded_for(path) > newest).map(str::to_owned).collect()
+}
+
+/// Returns the shared files that a new checkpoint names, but has not uploaded itself.
+fn taken_over(metadata: &CheckpointMetadata) -> Vec<String> {
+    metadata
+        .all_subtasks()
+        .flat_map(|subtask| subtask.index.shared())
+        .filter(|file| file.since != metadata.id)
+        .map(|file| file.file.path.clone())
+        .chain(metadata.base.iter().flat_map(BaseCheckpoint::paths))
+        .collect()
+}
+
 /// Returns the shared files that a new checkpoint takes over from earlier ones and that no recorded
 /// checkpoint holds any more. If there are any, it must not become complete.
 pub fn lost_files(
     registry: &dyn CheckpointRegistry,
     metadata: &CheckpointMetadata,
 ) -> Result<Vec<String>, CheckpointError> {
-    let named: Vec<String> = metadata
-        .all_subtasks()
-        .flat_map(|subtask| subtask.index.shared())
-        // Files that were uploaded for this checkpoint are in no recorded one yet.
-        .filter(|file| file.since != metadata.id)
-        .map(|file| file.file.path.clone())
-        .chain(metadata.base.iter().flat_map(BaseCheckpoint::paths))
-        .collect();
-
-    // At short intervals, the storage has hundreds of checkpoints in their grace period. Usually the newest one has all files.
-    let has_all = |newest: Recorded| named.iter().all(|path| newest.files.contains(path));
-    if named.is_empty() || registry.newest().is_some_and(has_all) {
-        return Ok(Vec::new());
-    }
-
-    let recorded = registry.recorded()?;
-    let held = files_of(&recorded);
-    Ok(named.into_iter().filter(|path| !held.contains(path.as_str())).collect())
+    let mut files = taken_over(metadata);
+    drop_held(&mut files, &registry.recorded()?);
+    Ok(files)
 }
 
-/// Returns the files that a new checkpoint names and that are gone or about to go. Unlike [`lost_files`], it accepts spare files.
+fn drop_held(files: &mut Vec<String>, recorded: &[Recorded]) {
+    let held = files_of(recorded);
+    files.retain(|path| !held.contains(path.as_str()));
+}
+
+/// Returns the files that a new checkpoint names and that are gone or about to go. Unlike [`lost_files`], it accepts spare
+/// files. `doomed` has the [`early_files`] of the checkpoints that are being deleted.
 pub fn missing_files(
     storage: &dyn CheckpointStorage,
     registry: &dyn CheckpointRegistry,
     metadata: &CheckpointMetadata,
+    doomed: &BTreeSet<String>,
 ) -> Result<Vec<String>, CheckpointError> {
-    let mut lost = lost_files(registry, metadata)?;
-    if lost.is_empty() {
-        return Ok(lost);
-    }
+    let mut files = taken_over(metadata);
+    let drop_safe = |files: &mut Vec<String>, recorded: &[Recorded]| {
+        drop_held(files, recorded);
+        if files.is_empty() {
+            return Ok(());
+        }
 
-    let newest = newest_of(&registry.recorded()?);
-    let stored = storage.list(SHARED)?.into_iter().map(|file| file.path);
-    let spare: BTreeSet<String> = stored.filter(|path| uploaded_for(path) > Some(newest)).collect();
-    lost.retain(|path| !spare.contains(path));
-    Ok(lost)
+        let newest = newest_of(recorded);
+        let is_spare = |path: &String| uploaded_for(path) > Some(newest) && !doomed.contains(path);
+        let stored = storage.list(SHARED)?.into_iter().map(|file| file.path);
+        let spare: BTreeSet<String> = stored.filter(is_spare).collect();
+        files.retain(|path| !spare.contains(path));
+        Ok::<(), CheckpointError>(())
+    };
+
+    // At short intervals, the storage has hundreds of checkpoints in their grace period. Usually the newest one is enough.
+    if !files.is_empty()
+        && let Some(newest) = registry.newest()
+    {
+        drop_safe(&mut files, &[newest])?;
+    }
+    if !files.is_empty() {
+        drop_safe(&mut files, &registry.recorded()?)?;
+    }
+    Ok(files)
 }
 
 /// Returns the number of the newest checkpoint; 0 if there is none.

@@ -4,6 +4,7 @@ use super::Checkpointing;
 use crate::checkpoints::fencing::FencingToken;
 use crate::monitoring::journal::JobStatus;
 use crate::system::failpoints::failpoint;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tidegate_engine::checkpoint::retention::{
     self, CheckpointRegistry, DeletedFiles, Recorded, Retention,
@@ -11,6 +12,14 @@ use tidegate_engine::checkpoint::retention::{
 use tidegate_engine::checkpoint::{CheckpointError, CheckpointId, CheckpointMetadata};
 use tidegate_engine::clock::Clock;
 use tidegate_engine::error::Error;
+
+/// The checkpoints that are being deleted.
+#[derive(Default)]
+pub(super) struct Doomed {
+    pub checkpoints: Vec<CheckpointId>,
+    /// See [`retention::early_files`].
+    pub early_files: BTreeSet<String>,
+}
 
 /// A registry without the checkpoints that are being deleted.
 pub(super) struct Remaining<'a> {
@@ -73,12 +82,14 @@ impl Checkpointing {
         let recorded = self.registry.recorded()?;
         recorded.last().map_or(Ok(()), |newest| self.check_logs(newest))?;
         let mut old = retention::subsumed(&recorded, retention, Clock::System.now());
+        let early_files = retention::early_files(&old);
 
         {
             let mut doomed = self.doomed.lock();
             let held = self.holds.held();
             old.retain(|checkpoint| !held.contains(&checkpoint.id));
-            *doomed = old.iter().map(|checkpoint| checkpoint.id).collect();
+            let checkpoints = old.iter().map(|checkpoint| checkpoint.id).collect();
+            *doomed = Doomed { checkpoints, early_files };
         }
 
         retention::delete_checkpoints(&*self.storage, &*self.registry, &recorded, &old)

@@ -82,7 +82,7 @@ impl CheckpointExport {
 
         // A deletion that has started doesn't see this hold.
         holds.hold(id);
-        if doomed.lock().contains(&id) {
+        if doomed.lock().checkpoints.contains(&id) {
             return Err(CheckpointError::Missing { path: storage.location(&path) });
         }
         storage.read(&path, LARGEST_METADATA)

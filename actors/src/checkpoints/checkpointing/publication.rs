@@ -2,7 +2,7 @@
 //! of a failed checkpoint be deleted.
 
 use super::Checkpointing;
-use super::deletion::Remaining;
+use super::deletion::{Doomed, Remaining};
 use crate::checkpoint_storage::CheckpointLocation;
 use crate::checkpoints::fencing::FencingToken;
 use crate::checkpoints::ledger::Recording;
@@ -80,10 +80,11 @@ impl Checkpointing {
     fn find_lost_files(
         &self,
         metadata: &CheckpointMetadata,
-        doomed: &[CheckpointId],
+        doomed: &Doomed,
     ) -> Result<Option<String>, CheckpointError> {
-        let remaining = Remaining { registry: &*self.registry, doomed };
-        let lost = retention::missing_files(&*self.storage, &remaining, metadata)?;
+        let remaining = Remaining { registry: &*self.registry, doomed: &doomed.checkpoints };
+        let lost =
+            retention::missing_files(&*self.storage, &remaining, metadata, &doomed.early_files)?;
         let count = lost.len();
         Ok(lost.first().map(|first| {
             format!("{count} of its files were deleted with the checkpoint that held them, {first} first")

@@ -47,14 +47,25 @@ enum Phase {
     Failed,
 }
 
+/// Returns the reason why an export has no files, if it has failed.
+fn failure_of(export: &IncrementalSnapshot) -> Option<String> {
+    export.local.0.as_ref()?.names().err()
+}
+
 impl Successor {
-    fn set_export(&mut self, files: &IncrementalSnapshot, period: u64) {
-        self.phase = match (self.log.set_export(files), &files.local.0) {
-            (false, _) => Phase::Failed,
-            (true, None) => Phase::Stored,
-            (true, Some(local)) => {
-                Phase::Uploading(PlannedUpload::new(local.clone(), SPARED_PERIODS * period))
-            }
+    fn set_export(&mut self, export: &IncrementalSnapshot, period: u64) {
+        if let Some(reason) = failure_of(export) {
+            tracing::warn!(
+                "could not export a state, so the next checkpoint tries again: {reason}"
+            );
+            self.phase = Phase::Failed;
+            return;
+        }
+
+        self.log.set_export(export);
+        self.phase = match export.local.0.clone() {
+            Some(local) => Phase::Uploading(PlannedUpload::new(local, SPARED_PERIODS * period)),
+            None => Phase::Stored,
         };
     }
 
@@ -160,12 +171,16 @@ impl StoreLog {
 
     /// Takes the export that a snapshot has waited for. Returns the files that the snapshot must name.
     pub fn add_export(&mut self, export: IncrementalSnapshot) -> IncrementalSnapshot {
-        let Some(successor) = &mut self.successor else {
-            self.current.set_export(&export);
-            return export;
-        };
+        if let Some(successor) = &mut self.successor {
+            successor.set_export(&export, self.latest.period);
+            // If a piece of the old log has failed meanwhile, the checkpoint uploads the new export itself.
+            return self.files().unwrap_or(export);
+        }
 
-        successor.set_export(&export, self.latest.period);
-        self.files().unwrap_or(export)
+        // This export begins the log. Its checkpoint reports a failure.
+        if failure_of(&export).is_none() {
+            self.current.set_export(&export);
+        }
+        export
     }
 }

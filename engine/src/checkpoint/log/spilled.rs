@@ -59,11 +59,9 @@ impl ExportLog {
         }
     }
 
-    /// Takes the finished export. Returns `false` if it has failed.
-    pub fn set_export(&mut self, export: &IncrementalSnapshot) -> bool {
-        let has_failed = export.local.0.as_ref().is_some_and(|files| files.names().is_err());
-        self.export = (!has_failed).then(|| export.clone());
-        !has_failed
+    /// Takes the finished export, which must not have failed.
+    pub fn set_export(&mut self, export: &IncrementalSnapshot) {
+        self.export = Some(export.clone());
     }
 
     /// Counts a batch against the limits, before it is recorded.

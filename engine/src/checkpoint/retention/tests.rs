@@ -210,8 +210,10 @@ fn a_spare_file_may_be_named_until_a_later_checkpoint_is_complete_and_is_deleted
         index,
         positions: Vec::new(),
     });
-    let missing =
-        |job: &Job| missing_files(&*job.storage, &job.registry, &metadata).expect("looks");
+    let missing_beside = |job: &Job, doomed: &[&Recorded]| {
+        missing_files(&*job.storage, &job.registry, &metadata, &early_files(doomed)).expect("looks")
+    };
+    let missing = |job: &Job| missing_beside(job, &[]);
 
     job.take_checkpoint(1, BarrierKind::Checkpoint, &[1]);
     job.take_checkpoint(2, BarrierKind::Checkpoint, &[1]);
@@ -220,7 +222,13 @@ fn a_spare_file_may_be_named_until_a_later_checkpoint_is_complete_and_is_deleted
     job.write("shared/5-cd");
     assert_eq!(missing(&job), Vec::<String>::new());
 
+    let mut doomed = job.registry.recorded().expect("lists").remove(0);
+    doomed.files.insert("shared/3-ab".to_owned());
+    assert_eq!(missing_beside(&job, &[&doomed]), ["shared/3-ab"], "it goes with its last holder");
+
     job.take_checkpoint(4, BarrierKind::Checkpoint, &[1]);
+    // Each deletion begins with this.
+    job.registry.recorded().expect("lists");
     assert_eq!(missing(&job), ["shared/3-ab"], "it may go at any time");
     job.advance_time(QUICK.grace.as_millis() as i64);
     job.delete_subsumed();

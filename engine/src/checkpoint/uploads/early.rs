@@ -58,18 +58,22 @@ impl EarlyUpload {
         self.0.strong_count() > 0
     }
 
+    fn check_wanted(&self, name: &str) -> Result<(), CheckpointError> {
+        if self.is_wanted() { Ok(()) } else { Err(stopped(name, "its export is no longer needed")) }
+    }
+
     /// Uploads the files that the storage lacks, unless another call does. `id` is the checkpoint that has asked for it.
     pub fn run(
         &self,
         storage: &dyn CheckpointStorage,
         id: CheckpointId,
     ) -> Result<(), CheckpointError> {
-        let claim = |plan: Arc<Plan>| plan.local.lock().take().zip(Some(plan.checkpoints));
-        let Some((local, checkpoints)) = self.0.upgrade().and_then(claim) else {
-            return Ok(());
-        };
+        let Some(plan) = self.0.upgrade() else { return Ok(()) };
+        let Some(local) = plan.local.lock().take() else { return Ok(()) };
+        let deadline = CheckpointId(id.0.saturating_add(plan.checkpoints));
 
-        let deadline = CheckpointId(id.0.saturating_add(checkpoints));
+        // Only the operator may keep the plan alive.
+        drop(plan);
         let uploaded = self.upload_all(&Uploader::new(storage, &*local, deadline));
 
         // If the operator has given up the export, its upload doesn't matter any more.
@@ -80,15 +84,17 @@ impl EarlyUpload {
 
     fn upload_all(&self, uploader: &Uploader<'_>) -> Result<(), CheckpointError> {
         let stored = uploader.local.stored();
+        let deadline = uploader.id;
         for name in uploader.names()?.into_iter().filter(|name| stored.find(name).is_none()) {
-            let path = shared_path(uploader.storage, uploader.id);
+            self.check_wanted(&name)?;
+            let path = shared_path(uploader.storage, deadline);
             let uploaded = self.upload(uploader, &name, &path);
             // If the deletion fails too, retention repeats it after the deadline.
             let file = uploaded.inspect_err(|_| drop(uploader.storage.delete(&path)))?;
             uploader.local.has_uploaded(&name, &path);
 
             let mut index = stored.0.index.lock();
-            if uploader.id <= index.completed {
+            if deadline <= index.completed {
                 return Err(stopped(&name, "its upload has taken too many checkpoints"));
             }
             index.spare.entry(name).or_insert(file);
@@ -108,9 +114,7 @@ impl EarlyUpload {
 
         let mut offset = 0;
         uploader.copy(name, path, &mut |chunk| {
-            if !self.is_wanted() {
-                return Err(stopped(name, "its export is no longer needed"));
-            }
+            self.check_wanted(name)?;
             storage.append(path, offset, &mut |put| put(chunk))?;
             offset += chunk.len() as u64;
             Ok(())

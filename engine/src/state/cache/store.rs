@@ -460,6 +460,8 @@ impl WriteBackStore {
 
     /// Makes the next export upload all its files.
     pub fn forget_uploads(&mut self) {
+        // An upload in the background would now send all files, too.
+        self.log = None;
         self.backing.forget_uploads();
     }
 }

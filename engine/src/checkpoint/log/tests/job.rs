@@ -190,7 +190,8 @@ impl Job {
         metadata.name_shared();
 
         let registry = StorageRegistry::new(self.storage.clone());
-        assert_eq!(retention::missing_files(storage, &registry, &metadata)?, [""; 0]);
+        let missing = retention::missing_files(storage, &registry, &metadata, &BTreeSet::new())?;
+        assert_eq!(missing, [""; 0]);
         registry.record(&checkpoint_folder(id), &metadata)?;
         self.saved = model;
         let notice = Notice::Completed { id, last: false };
