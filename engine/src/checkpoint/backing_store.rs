@@ -82,6 +82,12 @@ pub trait BackingStore: Send {
         Ok(None)
     }
 
+    /// Starts an export during which the caller may write. Its files may have any of those writes, so a restore must repeat
+    /// them all. Returns `None` if the store can't do that.
+    fn export_beside_writes(&mut self) -> Result<Option<Box<dyn Export>>> {
+        Ok(None)
+    }
+
     /// Replaces all entries with those in `files` that belong to this subtask.
     fn import(&mut self, _files: &RestoredFiles<'_>) -> Result {
         Err(unreadable())

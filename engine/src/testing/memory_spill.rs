@@ -149,7 +149,16 @@ impl BackingStore for MapBacking {
             return Ok(None);
         }
         // An export to real files may take several polls, so this one does too.
-        Ok(Some(Box::new(MapExport { map: self.map.lock().clone(), polls_left: 2 })))
+        let copy = Arc::new(Mutex::new(self.map.lock().clone()));
+        Ok(Some(Box::new(MapExport { map: copy, polls_left: 2 })))
+    }
+
+    /// The files get all writes until they are complete.
+    fn export_beside_writes(&mut self) -> Result<Option<Box<dyn Export>>> {
+        if !self.shares_files {
+            return Ok(None);
+        }
+        Ok(Some(Box::new(MapExport { map: self.map.clone(), polls_left: 2 })))
     }
 
     fn import(&mut self, files: &RestoredFiles<'_>) -> Result {
@@ -179,7 +188,7 @@ fn group(key: &[u8]) -> Option<u32> {
 
 /// A map that is being exported, and the number of polls until it is complete.
 struct MapExport {
-    map: Map,
+    map: Arc<Mutex<Map>>,
     polls_left: u32,
 }
 
@@ -190,15 +199,16 @@ impl Export for MapExport {
             return Ok(None);
         }
 
-        let groups = || self.map.keys().filter_map(|key| group(key));
+        let map = self.map.lock();
+        let groups = || map.keys().filter_map(|key| group(key));
         Ok(Some(IncrementalSnapshot {
             index: FilesIndex {
                 format: "map".to_owned(),
                 groups: groups().min().zip(groups().max()),
-                entries: self.map.len() as u64,
+                entries: map.len() as u64,
                 files: Vec::new(),
             },
-            manifest: encode(&self.map)?,
+            manifest: encode(&*map)?,
             ..IncrementalSnapshot::default()
         }))
     }

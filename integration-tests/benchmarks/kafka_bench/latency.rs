@@ -76,6 +76,8 @@ pub fn run(bench: &Bench, score: &mut Score) -> Result<()> {
     let measures = |relay| options.relays.is_empty() || options.relays.contains(&relay);
     if options.broker_warm_up > 0 {
         bare_transactions(bench, 2, options.broker_warm_up)?;
+        // The first row must not get the times of these records.
+        dwell::take_times();
     }
     if measures(Relay::AtLeastOnce) {
         at_least_once(bench, score)?;

@@ -36,8 +36,8 @@ pub(super) struct ThreadExport {
 }
 
 impl ThreadExport {
-    /// Starts the export, with the `backlog` of a state that has a log. Nothing else may be written to RocksDB until the
-    /// export is ready.
+    /// Starts the export, with the `backlog` of a state that has a log. Until it is ready, writes to RocksDB may become part
+    /// of it. No entries may move to shards meanwhile: column families are flushed one by one, so the files could miss them.
     pub fn begin(
         shards: &Arc<Shards>,
         backlog: Option<Result<Backlog>>,

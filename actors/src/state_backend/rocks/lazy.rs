@@ -85,6 +85,10 @@ impl BackingStore for LazyStore {
         self.store.as_mut().map_or(Ok(None), RocksStore::export)
     }
 
+    fn export_beside_writes(&mut self) -> Result<Option<Box<dyn Export>>> {
+        self.store.as_mut().map_or(Ok(None), RocksStore::export_beside_writes)
+    }
+
     fn import(&mut self, files: &RestoredFiles<'_>) -> Result {
         self.open()?.import(files)
     }

@@ -29,6 +29,8 @@ pub(super) struct QueueStore {
     pending: Option<Arc<SortedRun>>,
     /// `true` if no write may overtake the running jobs.
     is_sealed: bool,
+    /// `true` if no write may move entries to shards while jobs run.
+    is_layout_frozen: bool,
 }
 
 impl QueueStore {
@@ -39,6 +41,7 @@ impl QueueStore {
             shards,
             pending: None,
             is_sealed: false,
+            is_layout_frozen: false,
         }
     }
 
@@ -66,12 +69,18 @@ impl QueueStore {
         self.is_sealed = true;
     }
 
+    /// Keeps the layout of the shards until all jobs have ended, including the one that starts next.
+    pub fn freeze_layout(&mut self) {
+        self.is_layout_frozen = true;
+    }
+
     /// Frees a batch that is ingested, and keeps the filter up to date.
     pub fn maintain(&mut self, jobs: &mut Jobs) -> Result {
         self.filter.finish_rebuild()?;
         if !jobs.is_busy()? {
             self.pending = None;
             self.is_sealed = false;
+            self.is_layout_frozen = false;
             // Not earlier: the new filter would miss the keys of the pending batch.
             self.filter.rebuild_if_needed()?;
         }
@@ -97,14 +106,16 @@ impl QueueStore {
         self.filter.extend(&Vec::from_iter(hashes));
 
         // The layout must not change during an ingestion.
-        if self.pending.is_none() {
+        if self.pending.is_none() && !self.is_layout_frozen {
             self.shards.divide_if_large(changes.bytes());
         }
         if is_file {
             return self.start_ingestion(changes, jobs);
         }
 
-        self.shards.move_entries(changes.bytes())?;
+        if !self.is_layout_frozen {
+            self.shards.move_entries(changes.bytes())?;
+        }
         self.shards.write(changes)?;
         let written = self.count(changes);
         self.shards.growth.count_written(&self.shards, written);

@@ -107,9 +107,11 @@ impl BackingStore for RocksStore {
     fn write(&mut self, changes: &WriteBatch) -> Result {
         match &mut self.front {
             Front::Buffers => {
-                // These may move the mark, which decides where the changes must go.
-                self.shards.divide_if_large(changes.bytes());
-                self.shards.move_entries(changes.bytes())?;
+                // These may move the mark, which decides where the changes must go. It must rest during an export.
+                if !self.jobs.is_busy()? {
+                    self.shards.divide_if_large(changes.bytes());
+                    self.shards.move_entries(changes.bytes())?;
+                }
                 self.shards.write(changes)
             }
             Front::Log(log) => log.write(changes, &mut self.jobs),
@@ -174,6 +176,15 @@ impl BackingStore for RocksStore {
     fn export(&mut self) -> Result<Option<Box<dyn Export>>> {
         let export = ThreadExport::begin(&self.shards, self.front.seal(), &mut self.jobs)?;
         Ok(Some(Box::new(export)))
+    }
+
+    fn export_beside_writes(&mut self) -> Result<Option<Box<dyn Export>>> {
+        let Front::Queue(queue) = &mut self.front else {
+            return self.export();
+        };
+
+        queue.freeze_layout();
+        Ok(Some(Box::new(ThreadExport::begin(&self.shards, None, &mut self.jobs)?)))
     }
 
     fn import(&mut self, files: &RestoredFiles<'_>) -> Result {

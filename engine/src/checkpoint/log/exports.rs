@@ -1,7 +1,8 @@
-//! Moves the log of a spilled state on to a new export, whose upload no checkpoint waits for.
+//! Moves the log of a spilled state on to a new export, for which no checkpoint waits.
 //!
 //! From the start of that export, each write goes to two logs. Checkpoints name the old export and its log until the storage
-//! has all files of the new one.
+//! has all files of the new one. Those may hold some writes of the new log, too. That does no harm: no write depends on the old
+//! value, and only later checkpoints name the files.
 
 use super::spilled::ExportLog;
 use crate::checkpoint::backing_store::{Export, WriteBatch};
@@ -39,8 +40,6 @@ struct Successor {
 }
 
 enum Phase {
-    /// The export allows no writes, so the snapshot that has started it waits for it.
-    Awaited,
     Exporting(Box<dyn Export>),
     Uploading(PlannedUpload),
     Stored,
@@ -72,8 +71,6 @@ impl Successor {
     /// Finds out at a barrier how far the export and its upload have come.
     fn poll(&mut self, period: u64) -> Result {
         match &mut self.phase {
-            // The snapshot that waited was aborted.
-            Phase::Awaited => self.phase = Phase::Failed,
             Phase::Exporting(export) => {
                 if let Some(files) = export.poll(false)? {
                     self.set_export(&files, period);
@@ -95,6 +92,13 @@ impl StoreLog {
     pub fn begin(schedule: ExportSchedule, groups: u32) -> Self {
         let current = ExportLog::begin(schedule.checkpoint, groups);
         StoreLog { current, successor: None, latest: schedule, groups }
+    }
+
+    /// Takes that export once it is finished. If it has failed, its checkpoint reports that.
+    pub fn set_first_export(&mut self, export: &IncrementalSnapshot) {
+        if failure_of(export).is_none() {
+            self.current.set_export(export);
+        }
     }
 
     /// Returns the number of checkpoints since the start of the current export.
@@ -156,31 +160,9 @@ impl StoreLog {
         is_due && self.successor.is_none()
     }
 
-    /// Begins the successor at the start of its export. Returns the export if the present snapshot must wait for it.
-    pub fn begin_successor(&mut self, export: Box<dyn Export>) -> Option<Box<dyn Export>> {
-        let (phase, awaited) = if export.allows_writes() {
-            (Phase::Exporting(export), None)
-        } else {
-            (Phase::Awaited, Some(export))
-        };
-
+    /// Begins the successor at the start of its export.
+    pub fn begin_successor(&mut self, export: Box<dyn Export>) {
         let log = ExportLog::begin(self.latest.checkpoint, self.groups);
-        self.successor = Some(Successor { log, phase });
-        awaited
-    }
-
-    /// Takes the export that a snapshot has waited for. Returns the files that the snapshot must name.
-    pub fn add_export(&mut self, export: IncrementalSnapshot) -> IncrementalSnapshot {
-        if let Some(successor) = &mut self.successor {
-            successor.set_export(&export, self.latest.period);
-            // If a piece of the old log has failed meanwhile, the checkpoint uploads the new export itself.
-            return self.files().unwrap_or(export);
-        }
-
-        // This export begins the log. Its checkpoint reports a failure.
-        if failure_of(&export).is_none() {
-            self.current.set_export(&export);
-        }
-        export
+        self.successor = Some(Successor { log, phase: Phase::Exporting(export) });
     }
 }

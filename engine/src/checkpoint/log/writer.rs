@@ -100,10 +100,6 @@ impl LogSnapshot {
         self.0.iter().map(|piece| piece.store(storage)).sum()
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
     fn is_stored(&self) -> bool {
         self.0.iter().all(|piece| matches!(piece.outcome.get(), Some(Ok(()))))
     }

@@ -301,11 +301,8 @@ impl WriteBackStore {
         if into.shares_files()
             && let Some(files) = self.continue_log(into.export_schedule)?
         {
-            if let Some(awaited) = self.export_if_due()? {
-                self.snapshot = Snapshot::Export(awaited);
-                return Ok(false);
-            }
-            self.put_files(into, files);
+            into.put_files(files);
+            self.snapshot = Snapshot::None;
             self.release();
             return Ok(true);
         }
@@ -342,28 +339,20 @@ impl WriteBackStore {
         let Some((mut log, schedule)) = self.log.take().zip(schedule) else {
             return Ok(None);
         };
-
-        let files = log.snapshot(schedule)?;
-        self.log = files.is_some().then_some(log);
-        Ok(files)
-    }
-
-    /// Starts the export to which the log moves on. Returns it if the snapshot must wait for it.
-    fn export_if_due(&mut self) -> Result<Option<Box<dyn Export>>> {
-        let Some(log) = self.log.as_mut().filter(|log| log.needs_successor()) else {
+        let Some(mut files) = log.snapshot(schedule)? else {
             return Ok(None);
         };
-        Ok(self.backing.export()?.and_then(|export| log.begin_successor(export)))
-    }
 
-    /// Completes the snapshot with these files.
-    fn put_files(&mut self, into: &mut KeyedSection, mut files: IncrementalSnapshot) {
-        // The export only knows its own entries.
-        if !files.log.is_empty() {
-            files.index.entries = self.backing.estimate();
+        if log.needs_successor() {
+            let Some(export) = self.backing.export_beside_writes()? else {
+                return Ok(None);
+            };
+            log.begin_successor(export);
         }
-        into.put_files(files);
-        self.snapshot = Snapshot::None;
+
+        files.index.entries = self.backing.estimate();
+        self.log = Some(log);
+        Ok(Some(files))
     }
 
     /// Continues a snapshot after its flush, by about `budget` entries. They go through `transform`. Returns `true`
@@ -387,11 +376,11 @@ impl WriteBackStore {
                 None => into.wait(true),
             },
             Snapshot::Exported(files) => {
-                let mut files = std::mem::take(&mut **files);
                 if let Some(log) = &mut self.log {
-                    files = log.add_export(files);
+                    log.set_first_export(files);
                 }
-                self.put_files(into, files);
+                into.put_files(std::mem::take(&mut **files));
+                self.snapshot = Snapshot::None;
                 return Ok(true);
             }
             Snapshot::Copy(scan) => {

@@ -6,7 +6,7 @@ use super::{GROUPS, coordinator_with, temporary};
 use crate::state_backend::rocks::database::Database;
 use crate::state_backend::rocks::error::failed;
 use crate::state_backend::{RocksStoreFactory, StateCoordinator};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
@@ -245,7 +245,7 @@ impl Run<'_> {
         let range = self.checked.model.range(from.clone()..until.clone());
         assert_eq!(has_ended, Ok(range.clone().count() <= budget));
         assert!(found.iter().map(|(k, v)| (k, v)).eq(range.take(budget)));
-        if self.pattern == AccessPattern::Queue && self.below(4) == 0 {
+        if self.pattern != AccessPattern::Keys && self.below(4) == 0 {
             let mut batch = WriteBatch::default();
             batch.delete_range(&from, &until);
             self.checked.store.write(&batch).expect("writes");
@@ -274,6 +274,27 @@ impl Run<'_> {
                 self.checked.store.warm_up(Instant::now()).expect("starts");
             }
         }
+    }
+
+    /// Writes during an export. Its files must have all entries that those writes leave alone.
+    fn export_beside_writes(&mut self, id: u64) {
+        let mut then = self.checked.model.clone();
+        let export = self.checked.store.export_beside_writes().expect("starts").expect("has files");
+        let mut changed = BTreeSet::new();
+        for _ in 0..4 {
+            self.change();
+            let now = &self.checked.model;
+            let keys = now.keys().chain(then.keys());
+            changed.extend(keys.filter(|key| now.get(*key) != then.get(*key)).cloned());
+        }
+
+        let (image, _) = self.checked.upload(export, id).expect("is stored");
+        let target = (self.state, self.pattern);
+        let mut restored = self.checked.restored(target, (&image, &then), 0..GROUPS);
+        let mut found = scanned(restored.store.scan().expect("starts"));
+        found.retain(|key, _| !changed.contains(key));
+        then.retain(|key, _| !changed.contains(key));
+        assert!(found == then);
     }
 
     /// Lets the ingestion of a checkpoint fail, maybe after it has written some of its files.
@@ -305,10 +326,11 @@ impl Run<'_> {
             }),
             62..72 => self.read_in_order(),
             72..82 => self.checked.store.maintain().expect("works"),
-            82..90 if self.pattern == AccessPattern::Queue => self.use_range(),
-            82..84 => self.use_range(),
-            84..86 => self.fail_checkpoint(id),
-            86..93 => assert!(self.checked.swept() == self.checked.model),
+            82..86 => self.export_beside_writes(id),
+            86..90 if self.pattern != AccessPattern::Keys => self.use_range(),
+            86..88 => self.use_range(),
+            88..90 => self.fail_checkpoint(id),
+            90..93 => assert!(self.checked.swept() == self.checked.model),
             93..97 => self.checkpoint(id),
             // An aborted checkpoint.
             97 => drop(self.checked.export()),
@@ -354,4 +376,9 @@ fn a_state_log_equals_a_map() {
 #[test]
 fn the_store_of_a_queue_equals_a_map() {
     check_against_a_map(AccessPattern::Queue);
+}
+
+#[test]
+fn a_store_with_only_write_buffers_equals_a_map() {
+    check_against_a_map(AccessPattern::Ranges);
 }

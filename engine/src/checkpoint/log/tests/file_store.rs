@@ -65,6 +65,15 @@ impl BackingStore for FileStore {
         })))
     }
 
+    fn export_beside_writes(&mut self) -> Result<Option<Box<dyn Export>>> {
+        let map = self.map.export_beside_writes()?.unwrap();
+        Ok(Some(Box::new(FileExport {
+            map,
+            uploaded: self.uploaded.clone(),
+            allows_writes: false,
+        })))
+    }
+
     fn import(&mut self, files: &RestoredFiles<'_>) -> Result {
         let fetched = files.images.iter().map(|image| fetch(files, image));
         let fetched = fetched.collect::<Result<Vec<_>>>()?;
