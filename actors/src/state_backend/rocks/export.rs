@@ -239,7 +239,7 @@ fn read_folder(folder: &Path, names: &mut Vec<String>) -> std::io::Result<Vec<u8
 }
 
 /// Returns the first and the last key group in the files. They may include deleted keys, as a search for the first key
-/// that is not deleted may take seconds.
+/// that is not deleted may take seconds. They may lack keys that were deleted during the export, as its log covers those.
 fn occupied(shards: &Shards) -> Result<Option<(u32, u32)>, String> {
     let files = shards.database.db.live_files()?;
     // Files still have the keys of other subtasks that a restore has deleted.

@@ -281,8 +281,8 @@ impl Run<'_> {
         let mut then = self.checked.model.clone();
         let export = self.checked.store.export_beside_writes().expect("starts").expect("has files");
         let mut changed = BTreeSet::new();
-        for _ in 0..4 {
-            self.change();
+        for step in [Self::change, Self::use_range].repeat(3) {
+            step(self);
             let now = &self.checked.model;
             let keys = now.keys().chain(then.keys());
             changed.extend(keys.filter(|key| now.get(*key) != then.get(*key)).cloned());
