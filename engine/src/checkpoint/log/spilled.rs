@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 const MAX_LOGGED_BYTES: usize = 16 << 20;
 const MAX_LOGGED_WRITES: usize = 200_000;
 
-/// The same for deleted ranges. Each slows down the reads of RocksDB until an export flushes it.
+/// The deleted ranges after which a store exports again. Each slows down the reads of RocksDB until an export flushes it.
 const MAX_LOGGED_RANGES: usize = 4096;
 
 /// The size of the batches in which a restore repeats the writes.
