@@ -319,18 +319,18 @@ impl Run<'_> {
 
     fn step(&mut self, id: u64) {
         match self.below(100) {
-            0..50 => self.change(),
+            0..46 => self.change(),
+            46..50 => self.export_beside_writes(id),
             50..62 => (0..100).for_each(|_| {
                 let key = key(self.below(KEYS + 100));
                 self.checked.check_key(&key);
             }),
             62..72 => self.read_in_order(),
             72..82 => self.checked.store.maintain().expect("works"),
-            82..86 => self.export_beside_writes(id),
-            86..90 if self.pattern != AccessPattern::Keys => self.use_range(),
-            86..88 => self.use_range(),
-            88..90 => self.fail_checkpoint(id),
-            90..93 => assert!(self.checked.swept() == self.checked.model),
+            82..90 if self.pattern != AccessPattern::Keys => self.use_range(),
+            82..84 => self.use_range(),
+            84..86 => self.fail_checkpoint(id),
+            86..93 => assert!(self.checked.swept() == self.checked.model),
             93..97 => self.checkpoint(id),
             // An aborted checkpoint.
             97 => drop(self.checked.export()),
