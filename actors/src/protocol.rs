@@ -71,6 +71,8 @@ pub struct TriggerCheckpoint {
     pub target: CheckpointLocation,
     /// The limits for logs of changes; `None` if checkpoints save all state whole.
     pub log_limits: Option<LogLimits>,
+    /// The size up to which a snapshot is sent with its acknowledgement, and stored in the metadata.
+    pub max_embedded_bytes: u64,
     /// The time of the trigger.
     pub at: Timestamp,
     /// The marks that are in force.

@@ -7,7 +7,8 @@
 //! [`visitor`]). The result is a *snapshot* of an operator or a subtask ([`snapshot`]). The
 //! snapshots of all subtasks make the checkpoint.
 //!
-//! A subtask's snapshot becomes one file ([`mod@file`]) in a [`CheckpointStorage`] ([`storage`]).
+//! A subtask's snapshot becomes one file ([`mod@file`]) in a [`CheckpointStorage`] ([`storage`]),
+//! unless it is [`embedded`].
 //! The [`metadata`] names all files and is published last; with it the checkpoint is complete.
 //! [`load`](mod@load) reads a checkpoint back and verifies every byte.
 
@@ -20,6 +21,7 @@ mod chunked_buffer;
 pub mod codec;
 mod conversion;
 pub mod coordinator;
+pub mod embedded;
 pub mod entry_type;
 mod error;
 pub mod file;

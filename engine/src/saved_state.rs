@@ -151,7 +151,8 @@ impl SavedState<'_> {
             StateData::Stored(stored) => stored.groups().map(|group| group.index.entries).sum(),
             StateData::Elements(elements) => elements.len() as u64,
             StateData::Files(files) => files.index.entries,
-            StateData::Groups(_) | StateData::Streamed(_) => 0,
+            StateData::Groups(groups) => groups.iter().map(|group| group.entries).sum(),
+            StateData::Streamed(_) => 0,
         });
         Ok((counts.sum(), is_estimate || has_changes))
     }

@@ -151,7 +151,7 @@ const GENERAL: &[Key] = &[
         "state.changelog.enabled",
         "true",
         Kind::Flag,
-        "Lets a checkpoint save only the changes of large states, in logs",
+        "Lets a checkpoint save only the changes of large states, and keep small snapshots in its metadata",
     ),
     key(
         "state.backend.type",

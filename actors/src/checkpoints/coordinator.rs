@@ -25,8 +25,9 @@ use std::time::Duration;
 use tidegate_engine::checkpoint::history::CheckpointCounts;
 use tidegate_engine::checkpoint::storage::{checkpoint_folder, savepoint_folder};
 use tidegate_engine::checkpoint::{
-    Action, BarrierKind, CheckpointId, CheckpointMetadata, CheckpointSettings, Coordinator, Event,
-    Notice, Outcome, Publication, RequestId, SavedParameters, SubtaskFile, SubtaskRef, retention,
+    Action, Barrier, BarrierKind, CheckpointId, CheckpointMetadata, CheckpointSettings,
+    Coordinator, Event, Notice, Outcome, Publication, RequestId, SavedParameters, SubtaskFile,
+    SubtaskRef, retention,
 };
 use tidegate_engine::clock::Clock;
 use tidegate_engine::error::Error;
@@ -220,21 +221,7 @@ impl CheckpointCoordinator {
 
     fn execute(&mut self, action: Action<SubtaskFile>, ctx: &mut Context<Self>) {
         match action {
-            Action::Trigger(barrier) => {
-                let target = self.target(barrier.id, barrier.kind);
-                let order = Order::Trigger(TriggerCheckpoint {
-                    barrier,
-                    target,
-                    at: self.clock.now(),
-                    marks: self.core.marks().to_vec(),
-                    log_limits: self
-                        .checkpointing
-                        .log_limits(barrier, self.core.settings().interval),
-                });
-                failpoint!("coordinator::before_trigger");
-                self.directory.order_all(&order);
-                failpoint!("coordinator::after_trigger");
-            }
+            Action::Trigger(barrier) => self.trigger(barrier),
             Action::Publish(publication) => self.publish(publication, ctx),
             Action::Resolve { id } => self.resolve(id, ctx),
             Action::Notify(notice) => self.notify(notice, ctx),
@@ -256,6 +243,23 @@ impl CheckpointCoordinator {
                 failpoint!("coordinator::after_release");
             }
         }
+    }
+
+    fn trigger(&mut self, barrier: Barrier) {
+        let interval = self.core.settings().interval;
+        let subtasks = self.job.tasks.iter().map(|task| u64::from(task.parallelism)).sum();
+        let order = Order::Trigger(TriggerCheckpoint {
+            barrier,
+            target: self.target(barrier.id, barrier.kind),
+            at: self.clock.now(),
+            marks: self.core.marks().to_vec(),
+            log_limits: self.checkpointing.log_limits(barrier, interval),
+            max_embedded_bytes: self.checkpointing.max_embedded_bytes(barrier, interval, subtasks),
+        });
+
+        failpoint!("coordinator::before_trigger");
+        self.directory.order_all(&order);
+        failpoint!("coordinator::after_trigger");
     }
 
     fn notify(&mut self, notice: Notice, ctx: &mut Context<Self>) {

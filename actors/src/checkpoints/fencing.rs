@@ -5,8 +5,8 @@
 //! process can write. It checks for higher numbers before it publishes a checkpoint, and again before it reports the
 //! checkpoint as complete.
 //!
-//! So once a newer process has its token, an older one publishes at most the checkpoint that was in progress. The
-//! files of that checkpoint were written before the token, so the newer process gives its own checkpoints higher
+//! So once a newer process has its token, an older one publishes at most the checkpoint that was in progress. At least
+//! one file of that checkpoint was written before the token, so the newer process gives its own checkpoints higher
 //! numbers, and marks incomplete ones as aborted. The output of the older checkpoint is committed only if the newer
 //! process has started from it.
 

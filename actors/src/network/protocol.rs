@@ -139,6 +139,7 @@ pub(crate) enum WireOrder {
         at: Timestamp,
         marks: Vec<Round>,
         log_limits: Option<LogLimits>,
+        max_embedded_bytes: u64,
     },
     Notify(Notice),
     Handover(HandoverNotice),
@@ -159,6 +160,7 @@ impl From<Order> for WireOrder {
                 at: trigger.at,
                 marks: trigger.marks,
                 log_limits: trigger.log_limits,
+                max_embedded_bytes: trigger.max_embedded_bytes,
             },
             Order::Notify(notice) => WireOrder::Notify(notice),
             Order::Handover(notice) => WireOrder::Handover(notice),
@@ -190,15 +192,22 @@ impl Storages {
     pub fn decode_order(&mut self, order: WireOrder) -> Result<Order> {
         Ok(match order {
             WireOrder::Start => Order::Start,
-            WireOrder::Trigger { barrier, storage, folder, at, marks, log_limits } => {
-                Order::Trigger(TriggerCheckpoint {
-                    barrier: barrier.into(),
-                    target: CheckpointLocation { storage: self.open(&storage)?, folder },
-                    at,
-                    marks,
-                    log_limits,
-                })
-            }
+            WireOrder::Trigger {
+                barrier,
+                storage,
+                folder,
+                at,
+                marks,
+                log_limits,
+                max_embedded_bytes,
+            } => Order::Trigger(TriggerCheckpoint {
+                barrier: barrier.into(),
+                target: CheckpointLocation { storage: self.open(&storage)?, folder },
+                at,
+                marks,
+                log_limits,
+                max_embedded_bytes,
+            }),
             WireOrder::Notify(notice) => Order::Notify(notice),
             WireOrder::Handover(notice) => Order::Handover(notice),
             WireOrder::EndInput => Order::EndInput,

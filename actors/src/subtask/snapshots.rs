@@ -10,6 +10,7 @@ use actix::prelude::*;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tidegate_engine::checkpoint::embedded::embed_snapshot;
 use tidegate_engine::checkpoint::incremental::{EarlyUpload, delete_files, upload_files};
 use tidegate_engine::checkpoint::log::name_log_files;
 use tidegate_engine::checkpoint::progress::{self, Evidence, Listening};
@@ -180,7 +181,7 @@ impl SubtaskCheckpointCoordinator {
         snapshot.timing.start_delay = triggered.delay;
         snapshot.timing.sync_micros = triggered.pause.as_micros() as u64;
 
-        let target = triggered.order.target.clone();
+        let order = triggered.order.clone();
         let subtask = self.me;
         let coordinator = self.coordinator.clone();
         let barrier_at = triggered.barrier_at;
@@ -191,7 +192,7 @@ impl SubtaskCheckpointCoordinator {
                 Listening::start(Some(Arc::new(move |evidence| progress.advance(evidence))));
             let id = snapshot.barrier.id;
             failpoint!("snapshots::before_write");
-            let written = write(&target, &mut snapshot, barrier_at);
+            let written = write(&order, &mut snapshot, barrier_at);
             failpoint!("snapshots::after_write");
 
             let event = match written {
@@ -213,7 +214,7 @@ impl SubtaskCheckpointCoordinator {
 
             // What follows is no progress of a pending checkpoint.
             drop(listening);
-            upload_early(&*target.storage, snapshot);
+            upload_early(&*order.target.storage, snapshot);
         });
     }
 
@@ -248,10 +249,11 @@ fn upload_early(storage: &dyn CheckpointStorage, snapshot: TaskStateSnapshot) {
 /// Writes a snapshot and its new shared files. Returns the snapshot's file, and the bytes of the shared files. The
 /// snapshot also contains the time since `barrier_at`, when its last barrier arrived.
 fn write(
-    target: &CheckpointLocation,
+    order: &TriggerCheckpoint,
     snapshot: &mut TaskStateSnapshot,
     barrier_at: Instant,
 ) -> Result<(SubtaskFile, u64), checkpoint::CheckpointError> {
+    let target = &order.target;
     let storage = &*target.storage;
     // A savepoint is self-contained, so that users can move its folder.
     let savepoint_files = PrefixStorage::new(target.storage.clone(), target.folder.as_str());
@@ -265,7 +267,7 @@ fn write(
     failpoint!("snapshots::after_shared");
 
     snapshot.timing.save = barrier_at.elapsed().as_millis() as i64;
-    match write_with_logs(target, snapshot) {
+    match write_with_logs(order, snapshot) {
         Ok((file, logged)) => {
             Ok((file, logged + fresh.iter().map(|file| file.length).sum::<u64>()))
         }
@@ -279,12 +281,13 @@ fn write(
     }
 }
 
-/// Writes a snapshot's file, and meanwhile the new pieces of its logs: the checkpoint waits for one sync instead of several
-/// in a row. Returns the file, and the bytes of the pieces.
+/// Writes or embeds a snapshot's file, and meanwhile the new pieces of its logs: the checkpoint waits for one sync instead of
+/// several in a row. Returns the file, and the bytes of the pieces.
 fn write_with_logs(
-    CheckpointLocation { storage, folder }: &CheckpointLocation,
+    order: &TriggerCheckpoint,
     snapshot: &mut TaskStateSnapshot,
 ) -> Result<(SubtaskFile, u64), checkpoint::CheckpointError> {
+    let CheckpointLocation { storage, folder } = &order.target;
     let storage = &**storage;
     let logs = name_log_files(storage, snapshot);
     let listener = progress::listener();
@@ -295,7 +298,10 @@ fn write_with_logs(
             let _listening = Listening::start(listener.clone());
             log.store(storage)
         },
-        || write_snapshot_to(storage, folder, snapshot),
+        || match embed_snapshot(storage, snapshot, order.max_embedded_bytes) {
+            Some(file) => Ok(file),
+            None => write_snapshot_to(storage, folder, snapshot),
+        },
     );
 
     let file = file?;

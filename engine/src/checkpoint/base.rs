@@ -6,7 +6,7 @@ use super::handover::{change_names, changed_state, earlier, is_change};
 use super::index::StateIndex;
 use super::metadata::{CheckpointMetadata, SubtaskFile};
 use super::snapshot::{OperatorSnapshot, StateKind, StateSnapshot, TaskStateSnapshot};
-use super::storage::{CheckpointStorage, checkpoint_folder, join};
+use super::storage::{CheckpointStorage, checkpoint_folder};
 use super::stream::{read_index_except, states_of};
 use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
@@ -48,9 +48,9 @@ impl BaseCheckpoint {
         self.subtasks.iter().map(|file| (checkpoint_folder(file.index.barrier.id), file))
     }
 
-    /// Returns the paths of the subtasks' files in the job's storage.
+    /// Returns the paths of the subtasks' files that are in the job's storage.
     pub fn paths(&self) -> impl Iterator<Item = String> {
-        self.files().map(|(folder, subtask)| join(&folder, &subtask.file.path))
+        self.files().filter_map(|(folder, subtask)| subtask.path_in(&folder))
     }
 
     /// Returns `true` if the base has only changes, too.
@@ -58,8 +58,8 @@ impl BaseCheckpoint {
         self.subtasks.iter().any(|file| file.index.barrier.id != self.id)
     }
 
-    /// Adds the states whose changes are in the snapshot of a subtask, and their earlier changes. All entries stay in the
-    /// storage.
+    /// Adds the states whose changes are in the snapshot of a subtask, and their earlier changes. Entries stay in the
+    /// storage, unless they are embedded.
     pub(crate) fn complete(
         &self,
         storage: &dyn CheckpointStorage,

@@ -1,6 +1,7 @@
 //! Reads stored checkpoints for a job to resume from. Every byte that is read is verified.
 
 use super::barrier::{BarrierKind, CheckpointId};
+use super::embedded::Embedded;
 use super::error::CheckpointError;
 use super::file;
 use super::incremental::verify_shared;
@@ -132,6 +133,10 @@ impl Reading<'_> {
         subtask: &SubtaskFile,
         broadcasts: &Broadcasts<'_>,
     ) -> Result<TaskStateSnapshot, CheckpointError> {
+        if subtask.embedded.is_some() {
+            return read_snapshot(storage, folder, subtask);
+        }
+
         match self {
             Reading::Whole => return read_snapshot(storage, folder, subtask),
             Reading::VerifiedFiles => stream::verify_large(storage, folder, subtask)?,
@@ -336,16 +341,27 @@ pub fn read_snapshot(
     folder: &str,
     subtask: &SubtaskFile,
 ) -> Result<TaskStateSnapshot, CheckpointError> {
+    if let Some(Embedded(bytes)) = &subtask.embedded {
+        return decode_verified(&storage.location(&join(folder, METADATA)), bytes, subtask);
+    }
+
     // Key groups of large files stay in the storage, because they may not fit into memory.
     if subtask.file.length > stream::READ_WHOLE {
         return stream::read_large(storage, folder, subtask);
     }
 
     let path = join(folder, &subtask.file.path);
-    let location = storage.location(&path);
     let bytes = storage.read(&path, subtask.file.length)?;
-    let index = verify_bytes(&location, &bytes, subtask)?;
-    file::image(&location, &bytes, index)
+    decode_verified(&storage.location(&path), &bytes, subtask)
+}
+
+fn decode_verified(
+    location: &str,
+    bytes: &[u8],
+    subtask: &SubtaskFile,
+) -> Result<TaskStateSnapshot, CheckpointError> {
+    let index = verify_bytes(location, bytes, subtask)?;
+    file::image(location, bytes, index)
 }
 
 /// Checks that `bytes` are undamaged and belong to the file that the metadata names.

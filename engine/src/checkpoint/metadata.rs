@@ -14,6 +14,7 @@
 use super::barrier::{BarrierKind, CheckpointId};
 use super::base::BaseCheckpoint;
 use super::checksum::Checksum;
+use super::embedded::Embedded;
 use super::error::CheckpointError;
 use super::index::SubtaskIndex;
 use super::parameters::SavedParameters;
@@ -25,7 +26,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The newest format. A checkpoint is written in the oldest one that can describe it: 1 without shared files, 2
-/// without a base, 3 if the base has none, and 4 without a log of changes.
+/// without a base, 3 if the base has none, and 4 without a log of changes and without embedded snapshots.
 pub const FORMAT: u32 = 5;
 
 const WITHOUT_LOG: u32 = 4;
@@ -60,13 +61,23 @@ impl FileRef {
 /// The file that a subtask wrote, and its index.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SubtaskFile {
-    /// The file.
+    /// The file. If it is embedded, nothing is stored at its path.
     pub file: FileRef,
     /// The index at the end of the file.
     pub index: SubtaskIndex,
     /// The read position in each split of the subtask's source, as text. Only people read it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub positions: Vec<String>,
+    /// The content of the file, if the metadata holds it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub embedded: Option<Embedded>,
+}
+
+impl SubtaskFile {
+    /// Returns the path of the file, if its checkpoint is in `folder`; `None` if it is embedded.
+    pub fn path_in(&self, folder: &str) -> Option<String> {
+        self.embedded.is_none().then(|| join(folder, &self.file.path))
+    }
 }
 
 /// The description of a checkpoint or savepoint, with the files that belong to it.
@@ -146,6 +157,11 @@ impl CheckpointMetadata {
         files.chain(self.base.iter().flat_map(BaseCheckpoint::files))
     }
 
+    /// Returns `true` if the metadata holds the file of a subtask.
+    pub fn has_embedded(&self) -> bool {
+        self.all_subtasks().any(|subtask| subtask.embedded.is_some())
+    }
+
     /// Collects the shared files from the indexes of all subtasks, and chooses the format.
     pub fn name_shared(&mut self) {
         // After a rescaling, several subtasks may name the same file, and a base may name the beginning of a log.
@@ -156,7 +172,7 @@ impl CheckpointMetadata {
         self.shared = files.into_iter().cloned().collect();
 
         let format = match (&self.base, self.shared.is_empty()) {
-            _ if self.shared.iter().any(FileRef::is_log) => FORMAT,
+            _ if self.has_embedded() || self.shared.iter().any(FileRef::is_log) => FORMAT,
             (Some(base), _) if base.has_base() => WITHOUT_LOG,
             (Some(_), _) => WITH_ONE_BASE,
             (None, false) => WITHOUT_BASE,
@@ -174,12 +190,13 @@ impl CheckpointMetadata {
         }
     }
 
-    /// Returns the number of files, without the metadata.
+    /// Returns the number of files, without the metadata and those that it holds.
     pub fn file_count(&self) -> usize {
-        self.all_subtasks().count() + self.shared.len()
+        let stored = self.all_subtasks().filter(|subtask| subtask.embedded.is_none());
+        stored.count() + self.shared.len()
     }
 
-    /// Returns the total size of all files, without the metadata.
+    /// Returns the total size of all files, embedded ones too, without the rest of the metadata.
     pub fn bytes(&self) -> u64 {
         let subtask_files = self.all_subtasks().map(|subtask| &subtask.file);
         subtask_files.chain(&self.shared).map(|file| file.length).sum()
@@ -327,6 +344,7 @@ mod tests {
                 operators: Vec::new(),
             },
             positions: vec!["flights.csv: line 7".to_owned()],
+            embedded: None,
         });
         metadata
     }

@@ -125,30 +125,38 @@ pub fn missing_files(
     doomed: &BTreeSet<String>,
 ) -> Result<Vec<String>, CheckpointError> {
     let mut files = taken_over(metadata);
-    let drop_safe = |files: &mut Vec<String>, recorded: &[Recorded]| {
-        drop_held(files, recorded);
-        if files.is_empty() {
-            return Ok(());
-        }
-
-        let newest = newest_of(recorded);
-        let is_spare = |path: &String| uploaded_for(path) > Some(newest) && !doomed.contains(path);
-        let stored = storage.list(SHARED)?.into_iter().map(|file| file.path);
-        let spare: BTreeSet<String> = stored.filter(is_spare).collect();
-        files.retain(|path| !spare.contains(path));
-        Ok::<(), CheckpointError>(())
-    };
 
     // At short intervals, the storage has hundreds of checkpoints in their grace period. Usually the newest one is enough.
     if !files.is_empty()
         && let Some(newest) = registry.newest()
     {
-        drop_safe(&mut files, &[newest])?;
+        files.retain(|path| !newest.files.contains(path));
+        drop_spare(&mut files, storage, newest.id, doomed)?;
     }
     if !files.is_empty() {
-        drop_safe(&mut files, &registry.recorded()?)?;
+        let recorded = registry.recorded()?;
+        drop_held(&mut files, &recorded);
+        drop_spare(&mut files, storage, newest_of(&recorded), doomed)?;
     }
     Ok(files)
+}
+
+/// Removes the paths of stored files that were uploaded for a checkpoint after the `newest` one, and are not `doomed`.
+fn drop_spare(
+    files: &mut Vec<String>,
+    storage: &dyn CheckpointStorage,
+    newest: CheckpointId,
+    doomed: &BTreeSet<String>,
+) -> Result<(), CheckpointError> {
+    if files.is_empty() {
+        return Ok(());
+    }
+
+    let is_spare = |path: &String| uploaded_for(path) > Some(newest) && !doomed.contains(path);
+    let stored = storage.list(SHARED)?.into_iter().map(|file| file.path);
+    let spare: BTreeSet<String> = stored.filter(is_spare).collect();
+    files.retain(|path| !spare.contains(path));
+    Ok(())
 }
 
 /// Returns the number of the newest checkpoint; 0 if there is none.
@@ -272,12 +280,13 @@ pub fn delete_aborted<'a>(
     files: impl IntoIterator<Item = &'a SubtaskFile>,
 ) -> Result<(), CheckpointError> {
     let mut paths = Vec::new();
-    for SubtaskFile { file, index, .. } in files {
+    for file in files {
+        let index = &file.index;
         // The shared files of a savepoint are in its own folder, and belong to it alone.
         if index.barrier.kind != BarrierKind::Checkpoint {
             paths.extend(index.shared().map(|shared| join(folder, &shared.file.path)));
         }
-        paths.push(join(folder, &file.path));
+        paths.extend(file.path_in(folder));
     }
 
     let paths: Vec<&str> = paths.iter().map(String::as_str).collect();

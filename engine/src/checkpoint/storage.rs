@@ -1,7 +1,7 @@
 //! Checkpoint storage: the operations that a store must offer, and the layout of its folders.
 //!
 //! ```text
-//! <root>/<job>/chk-7/<random>            a subtask's file
+//! <root>/<job>/chk-7/<random>            a subtask's file, unless the metadata holds it
 //! <root>/<job>/chk-7/_metadata           published last: with it the checkpoint is complete
 //! <root>/<job>/chk-7/_aborted            the checkpoint never counts, even if its metadata arrive late
 //! <root>/<job>/savepoint-8-<random>/...  a savepoint, the same inside, and its shared/<random>

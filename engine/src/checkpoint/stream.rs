@@ -9,6 +9,7 @@ use super::error::CheckpointError;
 use super::file::{self, Trailer};
 use super::index::{DataIndex, GroupIndex, Section, StateIndex};
 use super::keyed::KeyedSection;
+use super::load::read_snapshot;
 use super::metadata::SubtaskFile;
 use super::sections::SectionReader;
 use super::snapshot::{KeyGroupSnapshot, StateData, TaskStateSnapshot};
@@ -212,7 +213,7 @@ fn read_frame(
 }
 
 /// Reads the file of a subtask without its keyed state, and trusts the index in the metadata. Each section is verified when it
-/// is read.
+/// is read. An embedded file is read whole.
 pub fn read_index(
     storage: &dyn CheckpointStorage,
     folder: &str,
@@ -228,6 +229,10 @@ pub(super) fn read_index_except(
     subtask: &SubtaskFile,
     is_skipped: impl Fn(&str, &StateIndex) -> bool,
 ) -> Result<TaskStateSnapshot, CheckpointError> {
+    if subtask.embedded.is_some() {
+        return read_snapshot(storage, folder, subtask);
+    }
+
     let path = join(folder, &subtask.file.path);
     let location = storage.location(&path);
 

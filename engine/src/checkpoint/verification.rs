@@ -3,7 +3,6 @@
 use super::checksum::{Checksum, Running};
 use super::file::{END, END_BYTES};
 use super::metadata::{CheckpointMetadata, FileRef};
-use super::storage::join;
 
 /// A file of a checkpoint, as its metadata describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,9 +40,9 @@ pub fn expected_files(metadata: &CheckpointMetadata, folder: &str) -> Vec<Expect
         grows: file.is_log(),
     };
 
-    let of_subtasks = metadata
-        .subtasks_in(folder)
-        .map(|(folder, subtask)| expected(join(&folder, &subtask.file.path), &subtask.file, true));
+    let of_subtasks = metadata.subtasks_in(folder).filter_map(|(folder, subtask)| {
+        Some(expected(subtask.path_in(&folder)?, &subtask.file, true))
+    });
     let shared = metadata
         .shared
         .iter()

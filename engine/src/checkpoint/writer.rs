@@ -31,8 +31,7 @@ pub fn write_snapshot_to(
 
     let mut written = None;
     storage.write_unpublished(&path, &mut |put| {
-        let mut writer = Writer { location: &location, put, length: 0, hash: Checksum::begin() };
-        written = Some(writer.write_snapshot(image)?);
+        written = Some(encode_snapshot(&location, image, put)?);
         Ok(())
     })?;
     let Some((length, checksum, index)) = written else {
@@ -43,7 +42,17 @@ pub fn write_snapshot_to(
         file: FileRef { path: name, length, checksum },
         index,
         positions: image.positions.clone(),
+        embedded: None,
     })
+}
+
+/// Hands the bytes of a subtask's file to `put`. Returns its length, its checksum and its index.
+pub(super) fn encode_snapshot(
+    location: &str,
+    image: &TaskStateSnapshot,
+    put: &mut Put<'_>,
+) -> Result<(u64, Checksum, SubtaskIndex), CheckpointError> {
+    Writer { location, put, length: 0, hash: Checksum::begin() }.write_snapshot(image)
 }
 
 fn defect(location: &str, error: &Error) -> CheckpointError {
@@ -64,7 +73,6 @@ struct Writer<'a, 'b> {
 }
 
 impl Writer<'_, '_> {
-    /// Writes a whole file. Returns its length, its checksum and its index.
     fn write_snapshot(
         &mut self,
         image: &TaskStateSnapshot,

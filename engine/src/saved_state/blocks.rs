@@ -162,6 +162,11 @@ impl Blocks {
                 entries: 1,
                 bytes: bytes.clone(),
             })),
+            StateData::Groups(groups) => Ok(groups.get(self.position).map(|saved| Block {
+                group: saved.group,
+                entries: saved.entries,
+                bytes: saved.bytes.joined().into_owned(),
+            })),
             StateData::Stored(stored) => {
                 let Some(section) = stored.groups().nth(self.position) else {
                     return Ok(None);
@@ -191,7 +196,7 @@ impl Blocks {
                 };
                 scan.next_block(entry_type, self.max_parallelism)
             }
-            StateData::Files(_) | StateData::Groups(_) | StateData::Streamed(_) => Ok(None),
+            StateData::Files(_) | StateData::Streamed(_) => Ok(None),
         }
     }
 }

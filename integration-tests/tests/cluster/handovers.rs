@@ -175,6 +175,11 @@ fn a_job_with_state_in_memory_is_rescaled_by_handovers() {
 }
 
 #[test]
+fn a_job_with_embedded_snapshots_is_rescaled_by_handovers() {
+    rescales_without_a_restart(&["--keys", "300", "--checkpoint-interval", "50"], 0);
+}
+
+#[test]
 fn a_job_with_state_in_rocksdb_is_rescaled_by_handovers() {
     rescales_without_a_restart(
         &[

@@ -48,6 +48,8 @@ struct Life {
     /// `true` if its source is held to a rate.
     held: bool,
     passing: &'static [&'static str],
+    /// `false` if each subtask saves all its state in its own file.
+    logs_changes: bool,
 }
 
 /// Returns the number of workers of each job; `None` for jobs of one process.
@@ -73,6 +75,7 @@ fn next_life(dice: &mut Dice, points: &[String]) -> Life {
         point,
         held: dice.below(8) > 0,
         passing: PASSING[dice.below(PASSING.len() as u64) as usize],
+        logs_changes: dice.below(4) > 0,
     }
 }
 
@@ -165,6 +168,7 @@ impl Victim {
             .args(["--state-backend", self.backend, "--state-memory", "1"])
             .args(["--state-dir", &path("state")])
             .args(life.passing)
+            .env("TIDEGATE__STATE__CHANGELOG__ENABLED", life.logs_changes.to_string())
             .env("TIDEGATE_CHECK_GRAMMAR", "1");
         if let Some(workers) = workers() {
             // Workers that die at a failpoint do so again in the next attempt.
@@ -197,6 +201,7 @@ impl Victim {
                     point: None,
                     held: false,
                     passing: PASSING[0],
+                    logs_changes: true,
                 }
             } else {
                 next_life(dice, &points)

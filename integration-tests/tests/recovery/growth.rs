@@ -141,7 +141,8 @@ fn old_checkpoints_are_deleted_with_a_few_requests_at_any_width_and_age() {
 
     for (size, checkpoints) in cases {
         let mut job = Job::new(Backend::RocksDb, size);
-        job.interval_ms = 50;
+        // The shortest interval at which each subtask writes a file.
+        job.interval_ms = 100;
         job.let_checkpoints_expire();
         job.fill(&[]);
         let last = job.newest() + checkpoints;

@@ -1,4 +1,5 @@
-//! Jobs whose checkpoints are logs of changes: through failures, in the tools, with damaged files, and from a golden copy.
+//! Jobs whose checkpoints have logs of changes and embedded snapshots: through failures, in the tools, with damaged files, and
+//! from golden copies.
 
 use integration_tests::processes::{Ended, command, root, run_command};
 use integration_tests::rationed::Rationed;
@@ -17,13 +18,15 @@ use tidegate::engine::checkpoint::{CheckpointMetadata, latest};
 use tidegate::prelude::*;
 use tidegate::state::{RocksDbSettings, StateBackend};
 
-/// Enough long keys that each of two subtasks has logs.
 const KEYS: u64 = 1_000;
 const RECORDS: u64 = 400;
 const RECORDS_PER_CHECKPOINT: usize = 10;
 
 /// The time of the first timer and of the end of the first window. So all output comes at the end of the input.
 const END_MS: i64 = 1_000_000;
+
+/// The keyed states, as the tools name them.
+const STATES: [&str; 3] = ["visits/$event timers", "visits/counts", "windows/slices"];
 
 type Visit = (String, u64);
 
@@ -73,22 +76,28 @@ impl KeyedProcessFunction<String, Visit> for CountVisits {
 }
 
 /// One start of the job.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 struct Run {
     parallelism: u32,
+    key_width: usize,
     spills: bool,
     logs_changes: bool,
     ration: usize,
     fails_at: u64,
 }
 
+/// Has such long keys that each of two subtasks has logs.
 const RUN: Run = Run {
     parallelism: 2,
+    key_width: 180,
     spills: false,
     logs_changes: true,
     ration: RECORDS_PER_CHECKPOINT,
     fails_at: RECORDS,
 };
+
+/// Has so little state that the metadata holds it.
+const SMALL_RUN: Run = Run { key_width: 1, ..RUN };
 
 struct Folder(TempDir);
 
@@ -130,7 +139,7 @@ impl Folder {
             .flat_map(move |n| {
                 assert_ne!(n, run.fails_at, "a planned failure");
                 let keys = if n == 0 { 0..KEYS } else { n * n % 97..n * n % 97 + 1 };
-                keys.map(move |key| (format!("{key:>180}"), n))
+                keys.map(move |key| (format!("{key:>0$}", run.key_width), n))
             })
             .fork();
 
@@ -206,14 +215,39 @@ fn values_timers_and_windows_resume_from_logs_at_any_parallelism_and_in_either_b
 }
 
 #[test]
-fn the_tools_find_the_same_entries_in_a_log_as_in_a_savepoint_of_its_state() {
-    for spills in [false, true] {
+fn small_states_resume_from_the_metadata_at_any_parallelism() {
+    let folder = Folder::new();
+    for (fails_at, parallelism) in [(120, 2), (200, 1), (280, 3)] {
+        let newest = folder.fail_at(fails_at, Run { parallelism, ..SMALL_RUN });
+        assert_eq!(newest.file_count(), 1, "at {fails_at}");
+    }
+
+    let newest = folder.fail_at(340, Run { logs_changes: false, ..SMALL_RUN });
+    assert_eq!((newest.file_count(), newest.min_reader_version), (newest.subtasks.len(), 1));
+    folder.assert_ends_well(SMALL_RUN);
+}
+
+#[test]
+fn the_tools_count_embedded_state_and_do_not_print_it() {
+    let folder = Folder::new();
+    let newest = folder.fail_at(60, SMALL_RUN);
+    let print = |action, more| tidegate(["checkpoint", action], &folder.checkpoints(), more).well();
+
+    assert!(print("inspect", &[]).contains("in _metadata"));
+    assert!(print("inspect", &["--json"]).contains("\"embedded\": true"));
+    let listed = print("list", &["--json"]);
+    assert!(listed.contains(&format!("\"bytes\": {}", newest.bytes())), "{listed}");
+}
+
+#[test]
+fn the_tools_find_the_same_entries_in_a_log_or_the_metadata_as_in_a_savepoint() {
+    for (run, logs) in [(RUN, 3), (Run { spills: true, ..RUN }, 3), (SMALL_RUN, 0)] {
         let folder = Folder::new();
-        let newest = folder.fail_at(150, Run { spills, ..RUN });
+        let newest = folder.fail_at(150, run);
+        assert_eq!(logged_states(&newest).len(), logs);
         let export = |saved: &Path| {
-            let states = logged_states(&newest);
             let exports =
-                states.iter().map(|state| tidegate(["state", "export"], saved, &[state]).well());
+                STATES.iter().map(|state| tidegate(["state", "export"], saved, &[state]).well());
             let mut rows: Vec<String> =
                 exports.collect::<String>().lines().map(str::to_owned).collect();
             rows.sort_unstable();
@@ -223,12 +257,12 @@ fn the_tools_find_the_same_entries_in_a_log_as_in_a_savepoint_of_its_state() {
         assert!(logged.len() > 2 * KEYS as usize);
         tidegate(["checkpoint", "verify"], &folder.checkpoints(), &[]).well();
 
-        let resting = folder.start(Run { ration: 0, spills, ..RUN }, &Collect::new());
+        let resting = folder.start(Run { ration: 0, ..run }, &Collect::new());
         until("a checkpoint", || resting.telemetry().checkpoints.latest().counts.completed > 0);
         let savepoint = resting.take_savepoint(SavepointKind::Stop, None).expect("a savepoint");
         resting.wait().expect("it stops");
         assert!(!Path::new(&savepoint).join("shared").exists());
-        assert!(export(savepoint.as_ref()) == logged, "spills: {spills}");
+        assert!(export(savepoint.as_ref()) == logged, "{run:?}");
     }
 }
 
@@ -316,19 +350,24 @@ fn a_resting_job_replaces_a_log_that_was_cut_short() {
 
 #[test]
 fn golden_logs_resume() {
-    for (name, spills) in [("memory", false), ("rocksdb", true)] {
+    let spilling = Run { spills: true, ..RUN };
+    for (name, run, logs) in
+        [("memory", RUN, 3), ("rocksdb", spilling, 3), ("embedded", SMALL_RUN, 0)]
+    {
         let stored = root().join("integration-tests/tests/golden/logs").join(name);
         if !stored.exists() && std::env::var_os("TIDEGATE_GOLDEN").is_some() {
             let folder = Folder::new();
-            folder.fail_at(80, Run { parallelism: 1, spills, ..RUN });
+            // A single subtask embeds nothing.
+            folder.fail_at(80, Run { parallelism: if logs > 0 { 1 } else { 2 }, ..run });
             golden::copy(&folder.checkpoints(), &stored);
         }
 
         let folder = Folder::new();
         golden::copy(&stored, &folder.checkpoints());
         let saved = latest(&LocalStorage::new(stored)).expect("it is whole");
-        assert_eq!(logged_states(&saved.metadata).len(), 3);
+        assert_eq!(logged_states(&saved.metadata).len(), logs);
+        assert_eq!(saved.metadata.has_embedded(), logs == 0);
         // It fails if it starts from the beginning.
-        folder.assert_ends_well(Run { spills, fails_at: 0, ..RUN });
+        folder.assert_ends_well(Run { fails_at: 0, ..run });
     }
 }

@@ -84,7 +84,8 @@ fn a_damaged_latest_is_refused_and_an_older_one_taken_only_by_name() {
     let mut complete = of_it();
     complete.sort_by_key(number);
     let (newest, older) = (complete.pop().expect("one"), complete.pop().expect("another"));
-    let file = &files(&newest)[1];
+    let all = files(&newest);
+    let file = all.iter().find(|file| !file.ends_with("_metadata")).expect("a subtask's file");
     let mut bytes = fs::read(file).expect("reads");
     bytes[20] ^= 1;
     fs::write(file, bytes).expect("writes");

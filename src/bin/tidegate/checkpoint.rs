@@ -197,9 +197,11 @@ fn list(all: &[Found], as_json: bool) -> Result<Report, CheckpointError> {
             (true, Some(_)) => "yes",
         };
 
-        // Unlike a savepoint, a checkpoint has files outside of its folder.
+        // Unlike a savepoint, a checkpoint has files outside of its folder, and inside its metadata.
         let (files, size) = match metadata.as_ref().filter(|m| m.kind == BarrierKind::Checkpoint) {
-            Some(m) if m.base.is_some() || !m.shared.is_empty() => (m.file_count(), m.bytes()),
+            Some(m) if m.base.is_some() || !m.shared.is_empty() || m.has_embedded() => {
+                (m.file_count(), m.bytes())
+            }
             _ => (listed.files, listed.bytes),
         };
 
@@ -228,7 +230,7 @@ fn inspect(args: &LocationArgs) -> Result<Report, CheckpointError> {
 
     let metadata = found.metadata()?;
     let text = if args.json {
-        pretty(&json!({ "folder": found.location(), "metadata": metadata }))
+        pretty(&json!({ "folder": found.location(), "metadata": inspect::to_json(&metadata) }))
     } else {
         inspect::render(&found.location(), &metadata)
     };

@@ -1,4 +1,4 @@
-//! Tells subtasks how to keep their logs of changes, and has them begin again if a file is lost.
+//! Tells subtasks how to keep their logs of changes and which snapshots to embed. Has logs begin again if a file is lost.
 
 use super::Checkpointing;
 use std::collections::HashMap;
@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 use tidegate_engine::checkpoint::log::{self, LogLimits};
 use tidegate_engine::checkpoint::retention::Recorded;
 use tidegate_engine::checkpoint::storage::{SHARED, read_metadata};
-use tidegate_engine::checkpoint::{Barrier, CheckpointError, CheckpointId, FileRef};
+use tidegate_engine::checkpoint::{
+    Barrier, BarrierKind, CheckpointError, CheckpointId, FileRef, embedded,
+};
 
 #[derive(Default)]
 pub(super) struct LogWatch {
@@ -32,6 +34,19 @@ impl Checkpointing {
         let (.., gap) = *watch.triggered.get_or_insert((barrier.id, Instant::now(), gap));
 
         (!watch.has_lost_file).then(|| LogLimits::new(interval, gap, self.storage.can_append()))
+    }
+
+    /// Returns the size up to which the snapshots of a checkpoint go into its metadata.
+    pub(crate) fn max_embedded_bytes(
+        &self,
+        barrier: Barrier,
+        interval: Option<Duration>,
+        subtasks: u64,
+    ) -> u64 {
+        // Earlier versions can read savepoints, and checkpoints without logs.
+        let may_embed = self.logs_changes && barrier.kind == BarrierKind::Checkpoint;
+        let interval = interval.filter(|_| may_embed);
+        interval.map_or(0, |interval| embedded::max_embedded_bytes(interval, subtasks))
     }
 
     /// Checks that the logs of the newest checkpoint are still there. Subtasks never touch their older files, and would keep

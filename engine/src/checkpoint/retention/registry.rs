@@ -31,8 +31,7 @@ pub struct Recorded {
 impl Recorded {
     /// Creates the record of the checkpoint in `folder`.
     pub fn of(folder: &str, metadata: &CheckpointMetadata, completed: Timestamp) -> Self {
-        let subtask_files =
-            metadata.subtasks.iter().map(|subtask| join(folder, &subtask.file.path));
+        let subtask_files = metadata.subtasks.iter().filter_map(|subtask| subtask.path_in(folder));
         let shared = metadata.shared.iter().map(|file| metadata.shared_path(folder, file));
         let mut files: BTreeSet<String> = subtask_files.chain(shared).collect();
         files.extend(metadata.base.iter().flat_map(BaseCheckpoint::paths));

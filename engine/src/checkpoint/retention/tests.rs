@@ -58,6 +58,7 @@ impl Job {
                 operators: Vec::new(),
             },
             positions: Vec::new(),
+            embedded: None,
         });
         for name in shared {
             let path = format!("{SHARED}/{name}");
@@ -177,6 +178,7 @@ fn an_aborted_checkpoint_loses_its_own_files_and_no_others() {
         file: shared_file(0, 9).file,
         index: index_of(vec![shared_file(8, 8), shared_file(9, 9)]),
         positions: Vec::new(),
+        embedded: None,
     };
     late.file.path = "late".to_owned();
     // A later attempt has reused the number.
@@ -209,6 +211,7 @@ fn a_spare_file_may_be_named_until_a_later_checkpoint_is_complete_and_is_deleted
         file: shared_file(0, 9).file,
         index,
         positions: Vec::new(),
+        embedded: None,
     });
     let missing_beside = |job: &Job, doomed: &[&Recorded]| {
         missing_files(&*job.storage, &job.registry, &metadata, &early_files(doomed)).expect("looks")
@@ -310,6 +313,7 @@ fn shared_files_that_were_deleted_with_their_checkpoint_are_reported_as_lost() {
         file: shared_file(0, 9).file,
         index: index_of(files),
         positions: Vec::new(),
+        embedded: None,
     });
     metadata.name_shared();
     assert_eq!((metadata.shared.len(), metadata.min_reader_version), (3, 2));

@@ -2,6 +2,7 @@
 
 use super::world::{Last, World};
 use std::collections::BTreeMap;
+use tidegate_engine::checkpoint::embedded::embed_snapshot;
 use tidegate_engine::checkpoint::log::name_log_files;
 use tidegate_engine::checkpoint::retention::{self, CheckpointRegistry, StorageRegistry};
 use tidegate_engine::checkpoint::storage::{SHARED, read_metadata};
@@ -114,8 +115,13 @@ impl World {
             }
         } else {
             let folder = &attempt.folders[&id];
-            let file = checkpoint::write_snapshot_to(&*self.storage, folder, image);
-            let file = file.expect("it can be written");
+            let may_embed = image.barrier.kind == BarrierKind::Checkpoint && id.0 % 3 > 0;
+            let max_embedded_bytes = if may_embed { 2_000 } else { 0 };
+            let file =
+                embed_snapshot(&*self.storage, image, max_embedded_bytes).unwrap_or_else(|| {
+                    checkpoint::write_snapshot_to(&*self.storage, folder, image)
+                        .expect("it can be written")
+                });
             let bytes = file.file.length;
             Event::SnapshotAcknowledged { id, subtask, file, bytes, timing }
         };

@@ -1,10 +1,12 @@
 //! The output of `tidegate checkpoint inspect`. Reads only the metadata, so it is fast for any size of state.
 
 use crate::table::{Table, bytes};
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use tidegate::engine::checkpoint::entry_type::TYPES;
 use tidegate::engine::checkpoint::index::{DataIndex, OperatorIndex, StateIndex};
 use tidegate::engine::checkpoint::schema::paths_only;
+use tidegate::engine::checkpoint::storage::METADATA;
 use tidegate::engine::checkpoint::{BarrierKind, CheckpointMetadata, SPLITS, StateKind};
 use tidegate::engine::time::Timestamp;
 
@@ -17,6 +19,18 @@ pub(crate) fn render(location: &str, metadata: &CheckpointMetadata) -> String {
         text.push_str(&table.render());
     }
     text
+}
+
+/// Returns the metadata without the content of embedded files, which has the job's keys and values.
+pub(crate) fn to_json(metadata: &CheckpointMetadata) -> Value {
+    let mut json = json!(metadata);
+    for list in ["/subtasks", "/base/subtasks"] {
+        let subtasks = json.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten();
+        for content in subtasks.filter_map(|subtask| subtask.get_mut("embedded")) {
+            *content = Value::Bool(true);
+        }
+    }
+    json
 }
 
 fn head(location: &str, metadata: &CheckpointMetadata) -> String {
@@ -229,7 +243,11 @@ fn subtasks(metadata: &CheckpointMetadata) -> Table {
             format!("{} ms", timing.alignment),
             format!("{} us", timing.sync_micros),
             format!("{} ms", timing.save),
-            subtask.file.path.clone(),
+            if subtask.embedded.is_some() {
+                format!("in {METADATA}")
+            } else {
+                subtask.file.path.clone()
+            },
         ]);
     }
     table

@@ -144,8 +144,10 @@ fn verify_checkpoint(found: &Found, into: &mut Vec<Verified>) -> Vec<UnknownType
     };
 
     for (folder, subtask) in metadata.subtasks_in(folder) {
+        // The checksum of the metadata covers the files that it holds.
+        let Some(path) = subtask.path_in(&folder) else { continue };
         into.push(Verified {
-            location: storage.location(&join(&folder, &subtask.file.path)),
+            location: storage.location(&path),
             length: subtask.file.length,
             problem: read_snapshot(&**storage, &folder, subtask).err(),
         });
