@@ -66,6 +66,23 @@ class Parquet(unittest.TestCase):
         self.assert_equals_duckdb("SELECT count(*) FROM {}")
         self.assert_equals_duckdb("SELECT count(*), sum(id) FROM {} WHERE id < 0")
 
+    def test_groups_by_a_dictionary_that_differs_in_each_row_group(self) -> None:
+        # The row groups have the same texts in another order, then only NULL, and then too many for a dictionary.
+        name = "CASE n // 2048 WHEN 2 THEN NULL WHEN 3 THEN 'k' || n % 6144 ELSE nullif('k' || n % 5, 'k3') END"
+        self.path = self.written(f"SELECT n, {name} AS name, if(n = 2500, 300, 1) AS small FROM range(10000) numbers(n)")
+        for condition in ["true", "name <> 'k1'", "upper(name) = 'K2' OR n > 4000"]:
+            self.assert_equals_duckdb(f"SELECT name, count(*), sum(n) FROM {{}} WHERE {condition} GROUP BY name", parallelism=1)
+        self.assert_equals_duckdb("SELECT name, count(name), sum(char_length(name)) FROM {} GROUP BY name")
+
+        # A value that doesn't fit makes the source read single rows, and so do checkpoints.
+        script = f"""SET 'execution.runtime-mode' = 'batch';
+            SET 'table.exec.on-error' = 'dead-letters'; SET 'table.exec.dead-letters.path' = '{folder()}/bad.jsonl';
+            CREATE TABLE t (name STRING, small TINYINT) {files(self.path, "parquet")}
+            SELECT name, count(*), max(small) FROM t GROUP BY name"""
+        expected = self.oracle.execute(f"SELECT name, count(*), max(small) FROM '{self.path}' WHERE n <> 2500 GROUP BY name").fetchall()
+        for more in [[], [f"--checkpoint-dir={folder()}"]]:
+            self.assertEqual(answer(script, "--parallelism=1", *more), counted(expected))
+
     def test_folders_give_columns_to_filters_and_groups(self) -> None:
         self.path = self.written(f"SELECT id, id % 3 AS part FROM ({ROWS})", ", PARTITION_BY part") / "*/*.parquet"
         self.assert_equals_duckdb("SELECT part, sum(id) FROM {} WHERE part >= 1 GROUP BY part")

@@ -4,10 +4,19 @@ use super::{Formula, Input, Output, Path, Program};
 use crate::row::arrays::to_array;
 use crate::row::batch::Batch;
 use arrow::array::{ArrayRef, AsArray};
-use arrow::datatypes::Fields;
+use arrow::compute::cast;
+use arrow::datatypes::{DataType, Fields};
 use tidegate_engine::error::catch;
 
 impl Program {
+    /// Returns the column that becomes a result as it is.
+    pub fn column_moved_to(&self, result: usize) -> Option<usize> {
+        match self.outputs[result] {
+            Output::Move(column) => Some(column),
+            _ => None,
+        }
+    }
+
     /// Returns the results of the rows that pass its filters. `results` has their types.
     pub fn run_on_columns(&self, batch: &Batch, results: &Fields) -> Option<Batch> {
         let mut batch = batch.clone();
@@ -38,6 +47,10 @@ impl Formula {
 
 impl Path {
     fn column_in(&self, batch: &Batch) -> Option<ArrayRef> {
-        self.fields.is_empty().then(|| batch.columns[self.column].clone())
+        let column = self.fields.is_empty().then(|| &batch.columns[self.column])?;
+        match column.data_type() {
+            DataType::Dictionary(_, plain) => cast(column, plain).ok(),
+            _ => Some(column.clone()),
+        }
     }
 }

@@ -8,7 +8,7 @@ use crate::row::arrays::from_array;
 use crate::row::batch::Batch;
 use crate::row::{RowChange, Value};
 use crate::tables::columns::Summarize;
-use arrow::array::{Array, ArrayRef, AsArray};
+use arrow::array::{Array, ArrayRef, AsArray, Int32DictionaryArray};
 use arrow::datatypes::Fields;
 use arrow::row::{RowConverter, SortField};
 use rustc_hash::FxHashMap;
@@ -30,6 +30,9 @@ const GROUP_BYTES: usize = 64;
 /// No text has this byte.
 const NULL_TEXT: &[u8] = &[0xff];
 
+/// The group of a dictionary's entry that no row has used yet.
+const UNKNOWN_GROUP: u32 = u32::MAX;
+
 /// Keys often differ only at their end. Those are the high bits of a word, which `FxHashMap` would not use.
 type AllBits = BuildHasherDefault<KeyHasher>;
 
@@ -43,6 +46,8 @@ pub struct Summarizer {
     /// The number of each group, by the bytes of its key.
     of_short_keys: HashMap<(u64, u64), u32, AllBits>,
     of_long_keys: FxHashMap<Box<[u8]>, u32>,
+    /// The texts of the latest dictionary, which all batches of a row group share, and the group of each.
+    dictionary: Option<(ArrayRef, Vec<u32>)>,
     keys: Vec<Value>,
     rows: Vec<u64>,
     /// For each call, the accumulators of all groups.
@@ -69,11 +74,17 @@ impl Summarizer {
             calls: calls.to_vec(),
             of_short_keys: HashMap::default(),
             of_long_keys: FxHashMap::default(),
+            dictionary: None,
             keys: Vec::new(),
             rows: Vec::new(),
             accumulators: vec![Vec::new(); calls.len()],
             bytes: 0,
         })
+    }
+
+    /// Returns the column of the table that is the whole key.
+    pub fn key_column(&self) -> Option<usize> {
+        (self.key_count == 1).then(|| self.program.column_moved_to(0))?
     }
 
     /// Returns the number of each row's group.
@@ -86,6 +97,9 @@ impl Summarizer {
                 let bytes = texts.iter().map(|text| text.map_or(NULL_TEXT, str::as_bytes));
                 bytes.enumerate().map(|(row, bytes)| self.group_of(bytes, keys, row)).collect()
             }
+            [only] if let Some(dictionary) = only.as_dictionary_opt() => {
+                self.groups_by_dictionary(dictionary, keys)
+            }
             _ => {
                 let types = keys.iter().map(|key| SortField::new(key.data_type().clone()));
                 let encoded =
@@ -97,6 +111,32 @@ impl Summarizer {
                     .collect()
             }
         })
+    }
+
+    /// Looks up each text once for its row group, instead of once for each row.
+    fn groups_by_dictionary(
+        &mut self,
+        column: &Int32DictionaryArray,
+        keys: &[ArrayRef],
+    ) -> Vec<u32> {
+        let texts = column.values().as_string::<i32>();
+        let mut of_entries = match self.dictionary.take() {
+            Some((known, groups)) if known.to_data().ptr_eq(&texts.to_data()) => groups,
+            _ => vec![UNKNOWN_GROUP; texts.len()],
+        };
+
+        let groups = column.keys().iter().enumerate().map(|(row, entry)| {
+            let Some(entry) = entry else { return self.group_of(NULL_TEXT, keys, row) };
+            let group = &mut of_entries[entry as usize];
+            if *group == UNKNOWN_GROUP {
+                *group = self.group_of(texts.value(entry as usize).as_bytes(), keys, row);
+            }
+            *group
+        });
+        let groups = groups.collect();
+
+        self.dictionary = Some((column.values().clone(), of_entries));
+        groups
     }
 
     #[inline(always)]

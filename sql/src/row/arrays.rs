@@ -3,8 +3,8 @@
 use super::Value;
 use super::time::DAY_MILLIS;
 use arrow::array::{
-    Array, ArrayRef, AsArray, BinaryArray, BooleanArray, ListArray, PrimitiveArray, StringArray,
-    StringBuilder, StructArray, new_null_array,
+    Array, ArrayRef, AsArray, BinaryArray, BooleanArray, ListArray, PrimitiveArray, StringBuilder,
+    StructArray, new_null_array,
 };
 use arrow::buffer::{NullBuffer, OffsetBuffer};
 use arrow::datatypes::*;
@@ -93,7 +93,12 @@ fn numbers<T: ArrowPrimitiveType>(
 pub fn from_array(array: &dyn Array) -> Vec<Value> {
     match array.data_type() {
         DataType::Boolean => array.as_boolean().iter().map(Value::from).collect(),
-        DataType::Utf8 => texts(array.as_string()),
+        DataType::Utf8 => texts(array.as_string::<i32>().iter()),
+        DataType::Dictionary(..) => {
+            let dictionary = array.as_dictionary::<Int32Type>();
+            let entries = dictionary.values().as_string::<i32>();
+            texts(dictionary.keys().iter().map(|entry| Some(entries.value(entry? as usize))))
+        }
         DataType::Binary => array.as_binary::<i32>().iter().map(Value::from).collect(),
         DataType::Int8 => values::<Int8Type>(array, |number| Value::Int(number.into())),
         DataType::Int16 => values::<Int16Type>(array, |number| Value::Int(number.into())),
@@ -146,7 +151,7 @@ fn values<T: ArrowPrimitiveType>(
 }
 
 /// Neighbours often have the same text, such as their day, and then share it.
-fn texts(array: &StringArray) -> Vec<Value> {
+fn texts<'a>(array: impl ExactSizeIterator<Item = Option<&'a str>>) -> Vec<Value> {
     let mut values: Vec<Value> = Vec::with_capacity(array.len());
     for text in array {
         values.push(match values.last() {

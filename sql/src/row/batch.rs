@@ -16,6 +16,7 @@ const USUAL_MICROS: std::ops::Range<i64> = time::RANGE.start..time::RANGE.end - 
 #[derive(Clone)]
 pub struct Batch {
     pub rows: usize,
+    /// Text may be a dictionary, if [`Summarize`](crate::tables::columns::Summarize) groups by it.
     pub columns: Vec<ArrayRef>,
 }
 
@@ -73,7 +74,7 @@ impl Batch {
 
 /// Gives an array the type of its column, if all values come out as they would one by one.
 fn conform(stored: &ArrayRef, wanted: &DataType, exactness: Exactness) -> Option<ArrayRef> {
-    use DataType::{Binary, Boolean, Date32, Decimal128, Timestamp, Utf8};
+    use DataType::{Binary, Boolean, Date32, Decimal128, Dictionary, Timestamp, Utf8};
 
     let fits = match (stored.data_type(), wanted) {
         (Timestamp(from, _), Timestamp(to, None)) => {
@@ -83,6 +84,7 @@ fn conform(stored: &ArrayRef, wanted: &DataType, exactness: Exactness) -> Option
             // A number that is too large becomes null.
             return cast(stored, to).ok().filter(|cast| cast.null_count() == stored.null_count());
         }
+        (Dictionary(..), Utf8) => true,
         (from, to) if from != to => false,
         (_, Decimal128(precision, _)) => {
             stored.as_primitive::<Decimal128Type>().validate_decimal_precision(*precision).is_ok()

@@ -170,6 +170,12 @@ impl Layout {
         }))
     }
 
+    /// Returns the name of the column that has this place in a row.
+    pub fn name_at(&self, index: usize) -> Option<&str> {
+        let column = self.columns.iter().find(|column| column.index == Some(index))?;
+        Some(&column.name)
+    }
+
     /// Describes rows that have exactly these columns.
     pub fn whole(fields: &[FieldRef], rules: &Rules) -> &'static Layout {
         Layout::new(

@@ -140,8 +140,9 @@ impl Planner<'_> {
             && !input.changes
             && let Some(empty) = Summarizer::new(&input.calc, &groups.aggregates.calls)
         {
-            self.readings[index].pushdown.summarizer =
-                Some(Arc::new(move || Box::new(empty.clone())));
+            let pushdown = &mut self.readings[index].pushdown;
+            pushdown.key_column = empty.key_column();
+            pushdown.summarizer = Some(Arc::new(move || Box::new(empty.clone())));
             input.calc.view.has_summaries = true;
             groups.gets_summaries = true;
         }

@@ -18,6 +18,8 @@ pub struct Pushdown {
     /// It reads the least value of each column, and then the greatest. If it is false, no row between them passes the filters.
     pub may_match: Option<Arc<Formula>>,
     pub summarizer: Option<Arc<dyn Fn() -> Box<dyn Summarize> + Send + Sync>>,
+    /// The column that is the whole key of the summarizer's groups.
+    pub key_column: Option<usize>,
 }
 
 /// Replaces the first rows of a source with [summaries](RowChange::summary) of their groups.
@@ -65,6 +67,7 @@ impl Record for Scanned {
 pub(super) struct TableColumns {
     pub layout: &'static Layout,
     pub may_match: Option<Arc<Formula>>,
+    pub key_column: Option<usize>,
 }
 
 // A formula has no state that a panic could damage.
@@ -86,6 +89,10 @@ impl ColumnReader<Scanned> for TableColumns {
             Some(mask) => Scanned::Batch(batch.filter(&mask)?, Some(mask)),
             None => Scanned::Batch(batch, None),
         })
+    }
+
+    fn dictionary_field(&self) -> Option<&str> {
+        self.layout.name_at(self.key_column?)
     }
 
     fn has_filter(&self) -> bool {

@@ -1,7 +1,7 @@
 //! The connector `filesystem`: files, folders and patterns, here or in an object store.
 
 use super::avro_schema::ReadWith;
-use super::columns::{Scanned, TableColumns};
+use super::columns::{Pushdown, Scanned, TableColumns};
 use super::connector::{Abilities, Declaration, Listed, Reads, TableConnector, Writing};
 use super::declared::declare_options;
 use super::folders::FolderColumn;
@@ -320,8 +320,8 @@ impl TableConnector for Files {
             ),
             Kind::Parquet => {
                 let layout = layout(Matching::ByName);
-                let columns =
-                    TableColumns { layout, may_match: reading.pushdown.may_match.clone() };
+                let Pushdown { may_match, key_column, .. } = reading.pushdown.clone();
+                let columns = TableColumns { layout, may_match, key_column };
                 let source = choosing!(self, FileSource::parquet::<Scanned>(path))
                     .on_error(on_error)
                     .read_columns(columns);

@@ -17,6 +17,9 @@ pub trait ColumnReader<T>: Send + Sync + RefUnwindSafe {
     /// Returns one record that stands for all these rows. After `None`, they are read one by one.
     fn read(&self, columns: &Columns<'_>) -> Option<T>;
 
+    /// Returns the field whose texts it prefers as a dictionary with keys of 32 bits. It may still get plain texts.
+    fn dictionary_field(&self) -> Option<&str>;
+
     /// Returns `false` if it needs every row. The bounds of many columns take time to find.
     fn has_filter(&self) -> bool;
 

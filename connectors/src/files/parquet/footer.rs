@@ -12,9 +12,9 @@ use parquet::arrow::arrow_reader::{
     ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReader,
     ParquetRecordBatchReaderBuilder,
 };
-use parquet::basic::{ConvertedType, LogicalType, Type};
+use parquet::basic::{ConvertedType, Encoding, LogicalType, Type};
 use parquet::errors::Result;
-use parquet::file::metadata::{ColumnChunkMetaData, FileMetaData};
+use parquet::file::metadata::{ColumnChunkMetaData, FileMetaData, RowGroupMetaData};
 use parquet::file::statistics::Statistics;
 use parquet::schema::types::ColumnDescriptor;
 
@@ -46,6 +46,28 @@ impl Footer {
 
         let meanings = meanings_of(&columns, arrow.metadata().file_metadata(), &mut 0);
         Ok(Footer { arrow, meanings })
+    }
+
+    /// Returns a footer that decodes a column of text as a dictionary; `None` unless the row group has stored it as one.
+    pub fn with_dictionary(&self, group: &RowGroupMetaData, column: usize) -> Option<Self> {
+        let stored = self.arrow.schema().fields();
+        if *stored[column].data_type() != DataType::Utf8 {
+            return None;
+        }
+
+        let leaves = self.arrow.parquet_schema();
+        let columns = with_leaves(stored, |leaf, text| {
+            let fits =
+                leaves.get_column_root_idx(leaf) == column && is_dictionary(group.column(leaf));
+            fits.then(|| DataType::Dictionary(DataType::Int32.into(), text.clone().into()))
+        });
+        if columns == *stored {
+            return None;
+        }
+
+        let options = ArrowReaderOptions::new().with_schema(Schema::new(columns).into());
+        let arrow = ArrowReaderMetadata::try_new(self.arrow.metadata().clone(), options).ok()?;
+        Some(Footer { arrow, meanings: self.meanings.clone() })
     }
 
     /// Returns the batches with some columns of a row group that has rows.
@@ -150,6 +172,14 @@ fn calendar_of(
         Some(pair.value.as_deref().unwrap_or_default())
     });
     Some(Calendar::of_file(values, form, leaf.physical_type() == Type::INT96))
+}
+
+/// Returns `false` also if the writer gave its dictionary up halfway. The library would then build one for each batch.
+fn is_dictionary(chunk: &ColumnChunkMetaData) -> bool {
+    let has_no_other_pages = chunk.page_encoding_stats_mask().is_none_or(|pages| {
+        pages.is_only(Encoding::RLE_DICTIONARY) || pages.is_only(Encoding::PLAIN_DICTIONARY)
+    });
+    chunk.dictionary_page_offset().is_some() && has_no_other_pages
 }
 
 /// Returns `true` if statistics show that no unsigned number has its highest bit set.

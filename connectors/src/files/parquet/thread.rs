@@ -69,8 +69,16 @@ impl<T: DeserializeOwned> Thread<T> {
         })
     }
 
+    /// Returns the position in the file of the column that the reader prefers as a dictionary.
+    fn dictionary_column(&self, projection: &Projection) -> Option<usize> {
+        let wanted = self.column_reader.as_ref()?.dictionary_field()?;
+        let (position, _) = projection.fields.iter().find(|(_, field)| *field == wanted)?;
+        Some(projection.columns[*position])
+    }
+
     fn read_row_groups(&self, split: &Split, footer: &Footer, chunks: &Chunks) -> Result {
         let projection = Arc::new(Projection::of::<T>(footer, &split.path));
+        let dictionary_column = self.dictionary_column(&projection);
         let (begin, end) = split.range.unwrap_or((0, u64::MAX));
         let resumed = split.at.as_ref().map_or(0, |at| at.offset);
         let mut rows = 0..0_u64;
@@ -86,6 +94,10 @@ impl<T: DeserializeOwned> Thread<T> {
             {
                 continue;
             }
+
+            let adapted =
+                dictionary_column.and_then(|column| footer.with_dictionary(group, column));
+            let footer = adapted.as_ref().unwrap_or(footer);
 
             let skipped = next - rows.start;
             for batch in

@@ -5,7 +5,9 @@ use crate::mapping::decimal::Decimal;
 use crate::mapping::times::{DAY, Form, MICRO, MILLI, NANO, SECOND, TimeType};
 use crate::mapping::tree::Tree;
 use arrow_array::cast::AsArray;
-use arrow_array::types::{Decimal128Type, Decimal256Type, Float16Type, Float32Type, Float64Type};
+use arrow_array::types::{
+    Decimal128Type, Decimal256Type, Float16Type, Float32Type, Float64Type, Int32Type,
+};
 use arrow_array::{Array, StructArray, downcast_integer_array, downcast_temporal_array};
 use arrow_schema::{DataType, TimeUnit};
 use std::ops::Range;
@@ -33,6 +35,12 @@ fn tree_at<'a>(values: &'a dyn Array, meaning: &Meaning, row: usize) -> Tree<'a>
         DataType::Float32 => Tree::Float(values.as_primitive::<Float32Type>().value(row)),
         DataType::Float64 => Tree::Double(values.as_primitive::<Float64Type>().value(row)),
         DataType::Utf8 => Tree::Text(values.as_string::<i32>().value(row).into()),
+        DataType::Dictionary(..)
+            if let Some(dictionary) = values.as_dictionary_opt::<Int32Type>() =>
+        {
+            let entry = dictionary.key(row);
+            entry.map_or(Tree::Null, |entry| tree_at(dictionary.values(), meaning, entry))
+        }
         DataType::Binary => bytes(values.as_binary::<i32>().value(row), meaning),
         DataType::FixedSizeBinary(_) => bytes(values.as_fixed_size_binary().value(row), meaning),
         DataType::Decimal128(_, scale) => {
