@@ -83,6 +83,10 @@ class Parquet(unittest.TestCase):
         for more in [[], [f"--checkpoint-dir={folder()}"]]:
             self.assertEqual(answer(script, "--parallelism=1", *more), counted(expected))
 
+    def test_groups_by_a_column_of_json(self) -> None:
+        self.path = self.written("SELECT ('[' || n % 3 || ']')::JSON AS tags FROM range(100) numbers(n)")
+        self.assert_equals_duckdb("SELECT tags, count(*) FROM {} GROUP BY tags")
+
     def test_folders_give_columns_to_filters_and_groups(self) -> None:
         self.path = self.written(f"SELECT id, id % 3 AS part FROM ({ROWS})", ", PARTITION_BY part") / "*/*.parquet"
         self.assert_equals_duckdb("SELECT part, sum(id) FROM {} WHERE part >= 1 GROUP BY part")

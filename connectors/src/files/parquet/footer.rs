@@ -57,8 +57,10 @@ impl Footer {
 
         let leaves = self.arrow.parquet_schema();
         let columns = with_leaves(stored, |leaf, text| {
-            let fits =
-                leaves.get_column_root_idx(leaf) == column && is_dictionary(group.column(leaf));
+            // JSON is text too, but the library would fill its dictionary with bytes.
+            let fits = leaves.get_column_root_idx(leaf) == column
+                && leaves.column(leaf).converted_type() == ConvertedType::UTF8
+                && is_dictionary(group.column(leaf));
             fits.then(|| DataType::Dictionary(DataType::Int32.into(), text.clone().into()))
         });
         if columns == *stored {
