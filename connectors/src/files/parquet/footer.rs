@@ -28,6 +28,19 @@ pub(crate) struct Footer {
     pub meanings: Vec<Meaning>,
 }
 
+/// A footer that decodes one column as a dictionary.
+pub(crate) struct DictionaryFooter {
+    footer: Footer,
+    leaf: usize,
+}
+
+impl DictionaryFooter {
+    /// Returns the footer if a row group has stored the column as a dictionary.
+    pub fn for_group(&self, group: &RowGroupMetaData) -> Option<&Footer> {
+        is_dictionary(group.column(self.leaf)).then_some(&self.footer)
+    }
+}
+
 impl Footer {
     pub fn read(chunks: &Chunks) -> Result<Self> {
         // The schema that Arrow's writers add would only bring more kinds of arrays for the same values.
@@ -48,28 +61,24 @@ impl Footer {
         Ok(Footer { arrow, meanings })
     }
 
-    /// Returns a footer that decodes a column of text as a dictionary; `None` unless the row group has stored it as one.
-    pub fn with_dictionary(&self, group: &RowGroupMetaData, column: usize) -> Option<Self> {
+    /// Returns a footer that decodes a column as a dictionary; `None` unless that is one of text.
+    pub fn with_dictionary(&self, column: usize) -> Option<DictionaryFooter> {
         let stored = self.arrow.schema().fields();
-        if *stored[column].data_type() != DataType::Utf8 {
-            return None;
-        }
-
         let leaves = self.arrow.parquet_schema();
-        let columns = with_leaves(stored, |leaf, text| {
-            // JSON is text too, but the library would fill its dictionary with bytes.
-            let fits = leaves.get_column_root_idx(leaf) == column
-                && leaves.column(leaf).converted_type() == ConvertedType::UTF8
-                && is_dictionary(group.column(leaf));
-            fits.then(|| DataType::Dictionary(DataType::Int32.into(), text.clone().into()))
-        });
-        if columns == *stored {
+        let leaf =
+            (0..leaves.num_columns()).find(|leaf| leaves.get_column_root_idx(*leaf) == column)?;
+        // JSON is text too, but the library would fill its dictionary with bytes.
+        if *stored[column].data_type() != DataType::Utf8
+            || leaves.column(leaf).converted_type() != ConvertedType::UTF8
+        {
             return None;
         }
 
+        let dictionary = || DataType::Dictionary(DataType::Int32.into(), DataType::Utf8.into());
+        let columns = with_leaves(stored, |other, _| (other == leaf).then(dictionary));
         let options = ArrowReaderOptions::new().with_schema(Schema::new(columns).into());
         let arrow = ArrowReaderMetadata::try_new(self.arrow.metadata().clone(), options).ok()?;
-        Some(Footer { arrow, meanings: self.meanings.clone() })
+        Some(DictionaryFooter { footer: Footer { arrow, meanings: self.meanings.clone() }, leaf })
     }
 
     /// Returns the batches with some columns of a row group that has rows.

@@ -78,7 +78,8 @@ impl<T: DeserializeOwned> Thread<T> {
 
     fn read_row_groups(&self, split: &Split, footer: &Footer, chunks: &Chunks) -> Result {
         let projection = Arc::new(Projection::of::<T>(footer, &split.path));
-        let dictionary_column = self.dictionary_column(&projection);
+        let adapted =
+            self.dictionary_column(&projection).and_then(|column| footer.with_dictionary(column));
         let (begin, end) = split.range.unwrap_or((0, u64::MAX));
         let resumed = split.at.as_ref().map_or(0, |at| at.offset);
         let mut rows = 0..0_u64;
@@ -95,10 +96,8 @@ impl<T: DeserializeOwned> Thread<T> {
                 continue;
             }
 
-            let adapted =
-                dictionary_column.and_then(|column| footer.with_dictionary(group, column));
-            let footer = adapted.as_ref().unwrap_or(footer);
-
+            let footer =
+                adapted.as_ref().and_then(|adapted| adapted.for_group(group)).unwrap_or(footer);
             let skipped = next - rows.start;
             for batch in
                 footer.decode(chunks, number, &projection.columns, skipped).map_err(Error::user)?
