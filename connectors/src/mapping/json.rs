@@ -3,6 +3,8 @@
 mod cursor;
 mod quick;
 
+pub(super) use cursor::plain_length;
+
 use super::budget::Budget;
 use super::misfit::{Cause, Misfit};
 use super::tree::Tree;

@@ -1,11 +1,10 @@
 //! Writes records as JSON that can be read back. NaN and Infinity, which JSON doesn't have, are errors and not `null`.
 
+pub(crate) mod quick;
+
 use crate::mapping::leaves::{LeafVisitor, Leaves, Step};
 use serde::Serialize;
 use serde::ser::Error as _;
-use serde_json::ser::Formatter;
-use std::cell::Cell;
-use std::io;
 
 /// The most characters of a record that an error quotes.
 const MAX_QUOTED: usize = 200;
@@ -13,13 +12,10 @@ const MAX_QUOTED: usize = 200;
 /// Appends a record as one line of JSON. Fails if the record contains NaN or Infinity.
 pub(crate) fn write<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) -> Result<(), String> {
     let begin = out.len();
-    let has_null = Cell::new(false);
-    let formatter = NoteNulls(&has_null);
-    let mut serializer = serde_json::Serializer::with_formatter(&mut *out, formatter);
-    value.serialize(&mut serializer).map_err(|error| error.to_string())?;
+    let has_null = quick::write(value, out).map_err(|error| error.to_string())?;
 
     // serde_json writes both `None` and NaN as `null`. Only a record with a `null` needs the second, slower check.
-    if has_null.get() {
+    if has_null {
         value
             .serialize(Leaves::new(&mut Finite::default()))
             .map_err(|error| format!("{error}, in {}", quote(&out[begin..])))?;
@@ -34,16 +30,6 @@ fn quote(json: &[u8]) -> String {
     match text.char_indices().nth(MAX_QUOTED) {
         Some((end, _)) => format!("{}...", &text[..end]),
         None => text.into_owned(),
-    }
-}
-
-/// Remembers if a `null` was written.
-struct NoteNulls<'a>(&'a Cell<bool>);
-
-impl Formatter for NoteNulls<'_> {
-    fn write_null<W: io::Write + ?Sized>(&mut self, writer: &mut W) -> io::Result<()> {
-        self.0.set(true);
-        writer.write_all(b"null")
     }
 }
 

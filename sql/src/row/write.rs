@@ -17,7 +17,16 @@ impl Serialize for TableRow {
 impl Layout {
     /// Appends a row as JSON, and needs no copy of it.
     pub fn write_json(&self, values: &[Value], out: &mut Vec<u8>) -> serde_json::Result<()> {
-        write_fields(self, values, &mut serde_json::Serializer::new(out))
+        tidegate_connectors::write_json(&BorrowedRow(self, values), out).map(drop)
+    }
+}
+
+/// A [`TableRow`] that doesn't own its values.
+struct BorrowedRow<'a>(&'a Layout, &'a [Value]);
+
+impl Serialize for BorrowedRow<'_> {
+    fn serialize<S: Serializer>(&self, output: S) -> Result<S::Ok, S::Error> {
+        write_fields(self.0, self.1, output)
     }
 }
 

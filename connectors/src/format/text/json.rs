@@ -177,7 +177,7 @@ impl JsonLinesOut {
 impl<T: Serialize + 'static> Encode<T> for JsonLinesOut {
     fn encode(&mut self, value: &T, out: &mut Vec<u8>) -> Result<(), String> {
         if self.non_finite_as_null {
-            serde_json::to_writer(&mut *out, value).map_err(|error| error.to_string())?;
+            json_out::quick::write(value, out).map_err(|error| error.to_string())?;
         } else {
             json_out::write(value, out)?;
         }

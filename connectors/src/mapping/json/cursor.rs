@@ -175,7 +175,7 @@ fn utf16_unit(escape: &[u8; 6]) -> Option<u16> {
 
 /// Returns the number of bytes before the first quote, backslash or control character. It looks at eight at a time.
 #[inline(always)]
-fn plain_length(bytes: &[u8]) -> usize {
+pub fn plain_length(bytes: &[u8]) -> usize {
     let repeated = |byte: u8| u64::from_ne_bytes([byte; 8]);
     let mut length = 0;
 
