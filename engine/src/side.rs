@@ -159,6 +159,14 @@ impl<D: Stage> Stage for BranchHead<D> {
     }
 }
 
+/// Appends a record to a buffer. `push` would build the pair on the stack before it checks the capacity, and the processor
+/// stalls on reading a large one back.
+#[doc(hidden)]
+#[inline(always)]
+pub fn gather<T>(buffer: &mut Vec<(Timestamp, T)>, at: Timestamp, value: T) {
+    buffer.extend(std::iter::once_with(|| (at, value)));
+}
+
 /// Number of records that a fork buffers before it calls its branches.
 const FORK_BUFFER_RECORDS: usize = 256;
 
@@ -229,7 +237,7 @@ impl<T> Collector<T> for Fork<T> {
             self.split = self.current_split.get();
         }
 
-        self.gathered.push((at, value));
+        gather(&mut self.gathered, at, value);
         if self.gathered.len() >= FORK_BUFFER_RECORDS { self.flush() } else { Ok(()) }
     }
 

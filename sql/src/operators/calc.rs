@@ -12,6 +12,7 @@ use std::sync::Arc;
 use tidegate::operator::{Operator, Progress, RecordTap, Signal, SplitTracker, StateVisitor};
 use tidegate::prelude::*;
 use tidegate_engine::checkpoint::SavedParameters;
+use tidegate_engine::side::gather;
 
 /// The lag of a time without a watermark: only the end of the input says that all of its rows have come.
 pub const UNTIL_THE_END: i64 = i64::MAX;
@@ -363,7 +364,7 @@ impl Operator<RowChange> for Calc {
         let number = 2 * self.changes.len();
         self.rows.extend(change.before.take().map(|row| (number, row)));
         self.rows.extend(change.after.take().map(|row| (number + 1, row)));
-        self.changes.push((at, change));
+        gather(&mut self.changes, at, change);
         Ok(())
     }
 

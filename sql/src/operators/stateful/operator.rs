@@ -16,6 +16,7 @@ use tidegate_engine::checkpoint::marks::Mark;
 use tidegate_engine::hash::{KeyShare, key_hash};
 use tidegate_engine::memory::prefetch_start;
 use tidegate_engine::operators::Scheduled;
+use tidegate_engine::side::gather;
 use tidegate_engine::stage::EmitBudget;
 use tidegate_engine::state::Unseen;
 
@@ -289,7 +290,7 @@ impl<L: Logic> Operator<Keyed<Value, L::Input>> for Stateful<L> {
             return self.take(at, row, out);
         }
 
-        self.gathered.push((at, row));
+        gather(&mut self.gathered, at, row);
         if self.gathered.len() < MAX_GATHERED_ROWS { Ok(()) } else { self.emit_gathered(out) }
     }
 
