@@ -6,6 +6,7 @@ mod inputs;
 pub mod intervals;
 
 use crate::functions::ambient::{Ambient, Surroundings};
+use crate::functions::on_values::{OnValues, share_neighbours};
 use crate::row::arrays::from_array;
 use crate::row::text::{self, Style};
 use crate::row::view::named;
@@ -62,6 +63,7 @@ enum Input {
 /// An expression that DataFusion evaluates for a batch of rows.
 pub struct Formula {
     physical: Arc<dyn PhysicalExpr>,
+    on_values: Option<OnValues>,
     inputs: Vec<Input>,
     schema: SchemaRef,
     /// The expression as a user would write it.
@@ -313,6 +315,14 @@ impl Formula {
     }
 
     fn evaluate(&self, batch: &mut Inputs<'_>) -> Result<Vec<Value>, DataFusionError> {
+        if let Some(on_values) = &self.on_values {
+            let texts =
+                on_values.evaluate(batch.rows.len(), &|index| batch.values(&self.inputs[index]));
+            let mut texts = texts.map_err(DataFusionError::Execution)?;
+            share_neighbours(&mut texts);
+            return Ok(texts);
+        }
+
         let inputs = self.inputs.iter().zip(self.schema.fields());
         let arrays = inputs.map(|(input, field)| batch.array(input, field.data_type())).collect();
         Ok(from_array(&self.of_inputs(arrays, batch.rows.len())?))

@@ -12,6 +12,7 @@ mod maps;
 pub mod markers;
 mod nested;
 mod numbers;
+pub mod on_values;
 pub mod operators;
 mod patterns;
 mod printf;

@@ -66,6 +66,7 @@ impl<'a> Compiler<'a> {
     fn into_formula(self, typed: Typed, text: String) -> Formula {
         Formula {
             physical: typed.physical,
+            on_values: typed.on_values,
             inputs: self.inputs,
             schema: Arc::new(Schema::new(self.fields)),
             text,

@@ -2,6 +2,7 @@
 
 use super::{Input, Numbered, Path};
 use crate::functions::ambient::Surroundings;
+use crate::row::Value;
 use crate::row::arrays::to_array;
 use arrow::array::ArrayRef;
 use arrow::datatypes::DataType;
@@ -29,20 +30,23 @@ impl<'a> Inputs<'a> {
         self.find(path).is_some() || !self.rows.iter().any(|(_, row)| row[path.column].is_unknown())
     }
 
+    pub fn values(&self, input: &Input) -> Vec<Value> {
+        let value_of = |(number, row): &&Numbered| match input {
+            Input::Column(path) => path.read(row).clone(),
+            Input::Ambient(ambient) => self.around.value_of(*ambient, *number),
+        };
+        self.rows.iter().map(value_of).collect()
+    }
+
     pub fn array(&mut self, input: &Input, data_type: &DataType) -> ArrayRef {
-        let rows = self.rows.iter();
         match input {
             Input::Column(path) => self.find(path).cloned().unwrap_or_else(|| {
-                let array =
-                    to_array(&Vec::from_iter(rows.map(|(_, row)| path.read(row))), data_type);
+                let values = Vec::from_iter(self.rows.iter().map(|(_, row)| path.read(row)));
+                let array = to_array(&values, data_type);
                 self.arrays.push((path.clone(), array.clone()));
                 array
             }),
-            Input::Ambient(ambient) => {
-                let values =
-                    Vec::from_iter(rows.map(|(number, _)| self.around.value_of(*ambient, *number)));
-                to_array(&Vec::from_iter(&values), data_type)
-            }
+            Input::Ambient(_) => to_array(&Vec::from_iter(&self.values(input)), data_type),
         }
     }
 }

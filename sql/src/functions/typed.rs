@@ -1,5 +1,6 @@
 //! An expression that DataFusion can evaluate, with the type that Flink would give it.
 
+use super::on_values::{OnValues, RowFunction, each_row};
 use crate::problem::{PlanResult, refuse};
 use crate::row::arrays::{from_array, to_array};
 use crate::row::{Value, ValueResult, cast, types, zones};
@@ -25,12 +26,15 @@ pub struct Typed {
     pub data_type: DataType,
     pub constant: Option<ScalarValue>,
     operations: usize,
+    /// The same without arrays, unless it is a constant.
+    pub on_values: Option<OnValues>,
 }
 
 impl Typed {
     pub fn column(index: usize, data_type: DataType) -> Self {
         Typed {
             physical: Arc::new(Column::new(&index.to_string(), index)),
+            on_values: (data_type == DataType::Utf8).then_some(OnValues::Input(index)),
             data_type,
             constant: None,
             operations: 0,
@@ -43,6 +47,7 @@ impl Typed {
             data_type: value.data_type(),
             constant: Some(value),
             operations: 0,
+            on_values: None,
         }
     }
 
@@ -76,7 +81,7 @@ impl Typed {
         if is_constant && let Ok(value) = evaluate_once(&*physical) {
             return Ok(Typed::scalar(value));
         }
-        Ok(Typed { physical, data_type, constant: None, operations })
+        Ok(Typed { physical, data_type, constant: None, operations, on_values: None })
     }
 
     pub fn call(
@@ -112,10 +117,21 @@ impl Typed {
         result: DataType,
         compute: impl Fn(&[Value]) -> ValueResult + Send + Sync + 'static,
     ) -> PlanResult<Self> {
+        let compute: Arc<RowFunction> = Arc::new(compute);
+        let parts = arguments.iter().map(|argument| {
+            argument.value().map(OnValues::Constant).or_else(|| argument.on_values.clone())
+        });
+        // An array also narrows numbers and times to their type.
+        let parts = parts.collect::<Option<_>>().filter(|_| result == DataType::Utf8);
+        let on_values = parts.map(|parts| OnValues::Call(compute.clone(), parts));
+
         let data_type = result.clone();
-        Typed::by_batch(arguments, result, move |columns, rows| {
-            each_row(columns, rows, &data_type, &compute)
-        })
+        let call = Typed::by_batch(arguments, result, move |columns, rows| {
+            let columns = to_arrays(columns, 1)?.iter().map(|array| from_array(array)).collect();
+            let results = each_row(columns, rows, &*compute)?;
+            Ok(to_array(&Vec::from_iter(&results), &data_type))
+        })?;
+        Ok(Typed { on_values: on_values.filter(|_| call.constant.is_none()), ..call })
     }
 
     /// Calls a function for each row in which no argument is `NULL`.
@@ -219,29 +235,6 @@ pub fn to_arrays(columns: &[ColumnarValue], rows: usize) -> ValueResult<Vec<Arra
         .iter()
         .map(|column| column.to_array(rows).map_err(|error| error.message().into_owned()))
         .collect()
-}
-
-fn each_row(
-    columns: &[ColumnarValue],
-    rows: usize,
-    result: &DataType,
-    compute: &dyn Fn(&[Value]) -> ValueResult,
-) -> ValueResult<ArrayRef> {
-    // A constant has a single value, which stays in `arguments`.
-    let mut columns: Vec<_> =
-        to_arrays(columns, 1)?.iter().map(|array| from_array(array).into_iter()).collect();
-    let mut arguments = vec![Value::Null; columns.len()];
-    let mut results = Vec::with_capacity(rows);
-
-    for _ in 0..rows {
-        for (argument, column) in arguments.iter_mut().zip(&mut columns) {
-            if let Some(value) = column.next() {
-                *argument = value;
-            }
-        }
-        results.push(compute(&arguments)?);
-    }
-    Ok(to_array(&results.iter().collect::<Vec<_>>(), result))
 }
 
 type Compute = dyn Fn(&[ColumnarValue], usize) -> ValueResult<ArrayRef> + Send + Sync;
