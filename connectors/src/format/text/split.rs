@@ -1,5 +1,7 @@
 //! Splits a row into its fields.
 
+use wide::u8x16;
+
 /// The characters that separate and quote the fields of a file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Dialect {
@@ -130,29 +132,32 @@ impl Dialect {
     }
 }
 
-/// Calls `found` with each position of a byte. It looks at eight bytes at a time; fields are too short for `memchr`.
+/// Calls `found` with each position of a byte. Fields are too short for `memchr`. Their ends can't be predicted, so this
+/// finds all within 64 bytes before it branches.
 #[inline(always)]
 fn for_each_position(wanted: u8, bytes: &[u8], mut found: impl FnMut(u32)) {
-    const LOW_BITS: u64 = u64::from_ne_bytes([0x7f; 8]);
-    let (words, rest) = bytes.as_chunks();
-
-    let mut start = 0;
-    for word in words {
-        let difference = u64::from_le_bytes(*word) ^ u64::from_ne_bytes([wanted; 8]);
-        // This leaves the top bit of each byte that is zero.
-        let mut matches = !(((difference & LOW_BITS) + LOW_BITS) | difference | LOW_BITS);
+    for (start, piece) in (0..).step_by(64).zip(bytes.chunks(64)) {
+        let mut matches = positions_in(piece, wanted);
         while matches != 0 {
-            found(start + matches.trailing_zeros() / 8);
+            found(start + matches.trailing_zeros());
             matches &= matches - 1;
         }
-        start += 8;
     }
+}
 
-    for (at, byte) in (start..).zip(rest) {
-        if *byte == wanted {
-            found(at);
-        }
-    }
+/// Returns a bit for each of at most 64 bytes, which is set if it is the wanted one.
+#[inline(always)]
+fn positions_in(piece: &[u8], wanted: u8) -> u64 {
+    let of_block = |block: &[u8; 16]| {
+        u64::from(u8x16::from_array(*block).simd_eq(u8x16::splat(wanted)).to_bitmask())
+    };
+    let (blocks, rest) = piece.as_chunks();
+
+    let of_rest = match piece.last_chunk() {
+        Some(overlapping) => of_block(overlapping) >> (16 - rest.len()),
+        None => rest.iter().rfold(0, |bits, byte| (bits << 1) | u64::from(*byte == wanted)),
+    };
+    blocks.iter().rfold(of_rest, |bits, block| (bits << 16) | of_block(block))
 }
 
 fn count_spaces(field: &[u8]) -> usize {
@@ -164,9 +169,8 @@ mod tests {
     use super::*;
 
     proptest::proptest! {
-        // `-` differs from a comma in the lowest bit, and a byte of `¬` in the highest.
         #[test]
-        fn a_row_without_quotes_is_split_at_each_delimiter(row in "[-,¬a]{0,40}") {
+        fn a_row_without_quotes_is_split_at_each_delimiter(row in "[-,¬a]{0,150}") {
             assert_eq!(Dialect::new(b',').fields_of(&row).unwrap(), row.split(',').collect::<Vec<_>>());
         }
     }
