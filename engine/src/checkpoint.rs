@@ -99,6 +99,6 @@ pub use snapshot::{OperatorSnapshot, StateData, StateKind, StateSnapshot, TaskSt
 pub use stopped::Stopped;
 pub use storage::{CheckpointStorage, publish, publish_to, write_image};
 pub use transfers::transfer_all;
-pub use uploads::{LocalFiles, UploadedFiles};
+pub use uploads::{LinkableFile, LocalFiles, UploadedFiles};
 pub use visitor::StateVisitor;
 pub use writer::write_snapshot_to;

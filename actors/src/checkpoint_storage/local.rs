@@ -5,7 +5,10 @@
 //! leaves a `.tmp` file, which no reader opens and which is deleted as an orphan.
 //!
 //! The files of subtasks need less, as nothing names them before the metadata does. Each takes one sync, and the publication
-//! syncs their folder for all of them.
+//! syncs their folder for all of them. For the same reason, a linked file gets its final name at once.
+
+#[cfg(target_os = "linux")]
+mod links;
 
 use crate::system::overlap::overlap;
 use fail::fail_point;
@@ -283,6 +286,23 @@ impl CheckpointStorage for LocalStorage {
         self.write_and_sync(APPEND, path, file, make)?;
         fail_point!("storage::after_append");
         Ok(())
+    }
+
+    #[cfg(target_os = "linux")]
+    fn link(&self, path: &str, file: &File) -> Result<bool, CheckpointError> {
+        let target = self.full(path)?;
+        let folder = target.parent().unwrap_or(&self.root);
+        self.create_folder(path, folder)?;
+        if !links::try_link(file, folder, &target) {
+            return Ok(false);
+        }
+
+        sync_file(file).and_then(|()| sync_folder(folder)).map_err(|error| {
+            // A file that has lost its name can't get another, so a later attempt doesn't trust a second sync.
+            drop(fs::remove_file(&target));
+            self.failed("sync", path, &error)
+        })?;
+        Ok(true)
     }
 
     #[cfg(target_os = "linux")]

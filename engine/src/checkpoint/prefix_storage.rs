@@ -49,6 +49,10 @@ impl CheckpointStorage for PrefixStorage {
         self.storage.write(&self.full_path(path), chunks)
     }
 
+    fn link(&self, path: &str, file: &std::fs::File) -> Result<bool, CheckpointError> {
+        self.storage.link(&self.full_path(path), file)
+    }
+
     fn release_cache(&self, path: &str) {
         self.storage.release_cache(&self.full_path(path));
     }

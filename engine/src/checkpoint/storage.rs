@@ -24,6 +24,7 @@ use super::writer::write_snapshot_to;
 use crate::hash::random;
 use crate::time::Timestamp;
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::sync::Arc;
 
 /// The name of a checkpoint's metadata file.
@@ -106,6 +107,12 @@ pub trait CheckpointStorage: Send + Sync {
             path: self.location(path),
             reason: "its storage can't append to a file",
         })
+    }
+
+    /// Stores an open file of this machine without a copy, if it can. Nobody may change the file afterwards. After `true`,
+    /// it survives a power loss; after `false` or a failure, the storage has no such file.
+    fn link(&self, _path: &str, _file: &File) -> Result<bool, CheckpointError> {
+        Ok(false)
     }
 
     /// Hints that a file will hardly be read, so it need not stay in any cache.

@@ -19,6 +19,7 @@ use super::transfers::transfer_all;
 use crate::sync::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
+use std::fs::File;
 use std::io::{Cursor, Read};
 use std::sync::Arc;
 
@@ -40,6 +41,17 @@ pub struct SharedFile {
     pub file: FileRef,
 }
 
+/// An open file that a storage on the same disk may [link](CheckpointStorage::link) instead of copying it.
+#[derive(Debug)]
+pub struct LinkableFile<'a> {
+    /// The file, which never changes again.
+    pub file: &'a File,
+    /// The number of its bytes.
+    pub length: u64,
+    /// The checksum of its bytes.
+    pub checksum: Checksum,
+}
+
 /// Files of a running store or sink, which don't change while this handle exists.
 pub trait LocalFiles: Send + Sync {
     /// Returns the names of the files, or the reason why they could not be made.
@@ -51,6 +63,11 @@ pub trait LocalFiles: Send + Sync {
     /// Opens a file, so that it can be uploaded without being in memory as a whole.
     fn open(&self, name: &str) -> Result<Box<dyn Read>, String> {
         Ok(Box::new(Cursor::new(self.read(name)?)))
+    }
+
+    /// Returns a file as it is on the disk, if it has exactly this content and its checksum is known.
+    fn linkable(&self, _name: &str) -> Option<LinkableFile<'_>> {
+        None
     }
 
     /// Returns `true` if the copies in checkpoints are hardly ever read, like those of output that is about to be committed.
@@ -191,7 +208,10 @@ impl<'a> Uploader<'a> {
                 return Err(self.aborted());
             }
 
-            let file = self.upload(name)?;
+            let file = match self.link(name)? {
+                Some(linked) => linked,
+                None => self.upload(name)?,
+            };
             self.local.has_uploaded(name, &file.file.path);
             stored.0.index.lock().spare.insert(name.clone(), file.clone());
             Ok(file)
@@ -228,6 +248,22 @@ impl<'a> Uploader<'a> {
             reason: "it was aborted".to_owned(),
             advice: "the next checkpoint continues the upload",
         }
+    }
+
+    /// Adds a local file to the storage without a copy. Returns `None` if either of them can't do that.
+    fn link(&self, name: &str) -> Result<Option<SharedFile>, CheckpointError> {
+        let Some(LinkableFile { file, length, checksum }) = self.local.linkable(name) else {
+            return Ok(None);
+        };
+        let path = shared_path(self.storage, self.id);
+        if !self.storage.link(&path, file)? {
+            return Ok(None);
+        }
+
+        let file = FileRef { path, length, checksum };
+        self.fresh.lock().push(file.clone());
+        progress::step_done();
+        Ok(Some(SharedFile { name: name.to_owned(), since: self.id, file }))
     }
 
     /// Copies a local file into the storage.

@@ -3,6 +3,8 @@
 
 use integration_tests::PATIENCE;
 use std::collections::VecDeque;
+use std::fs::File;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use tidegate::RunningJob;
@@ -10,7 +12,8 @@ use tidegate::actors::checkpoint_storage::LocalStorage;
 use tidegate::actors::checkpointing::{CheckpointLocation, Checkpointing, Restore};
 use tidegate::connectors::Generator;
 use tidegate::engine::checkpoint::{
-    CheckpointId, CheckpointSettings, LocalFiles, SavepointKind, UploadedFiles,
+    CheckpointId, CheckpointSettings, Checksum, LinkableFile, LocalFiles, SavepointKind,
+    UploadedFiles,
 };
 use tidegate::engine::sink::{RecoveryContext, TwoPhaseCommit};
 use tidegate::operator::{OpenContext, Sink, SinkWriter};
@@ -20,6 +23,16 @@ use tidegate::prelude::*;
 #[derive(Clone, Default)]
 struct Filed {
     seen: Arc<Mutex<Vec<String>>>,
+    /// If this is set, checkpoints may link the output. It has all files on the disk.
+    linkable: Option<Arc<Mutex<Vec<Arc<File>>>>>,
+}
+
+/// The output of one epoch.
+#[derive(Clone)]
+struct Output {
+    name: String,
+    text: String,
+    file: Option<Arc<File>>,
 }
 
 impl Filed {
@@ -51,6 +64,7 @@ impl Sink<u64> for Filed {
             epoch: String::new(),
             prepared: VecDeque::new(),
             files: Vec::new(),
+            linkable: self.linkable.clone(),
         })
     }
 }
@@ -59,7 +73,8 @@ struct FiledWriter {
     subtask: u32,
     epoch: String,
     prepared: VecDeque<Vec<u8>>,
-    files: Vec<(String, String)>,
+    files: Vec<Output>,
+    linkable: Option<Arc<Mutex<Vec<Arc<File>>>>>,
 }
 
 impl SinkWriter<u64> for FiledWriter {
@@ -77,7 +92,15 @@ impl TwoPhaseCommit for FiledWriter {
     fn prepare_commit(&mut self, checkpoint: CheckpointId) -> Result {
         let name = format!("{}-{checkpoint}", self.subtask);
         self.prepared.push_back(name.clone().into_bytes());
-        self.files.push((name, std::mem::take(&mut self.epoch)));
+
+        let text = std::mem::take(&mut self.epoch);
+        let file = self.linkable.as_ref().map(|all| {
+            let file = Arc::new(tempfile::tempfile().expect("a file"));
+            file.write_all_at(text.as_bytes(), 0).expect("it has room");
+            all.lock().unwrap_or_else(PoisonError::into_inner).push(file.clone());
+            file
+        });
+        self.files.push(Output { name, text, file });
         Ok(())
     }
 
@@ -99,22 +122,27 @@ impl TwoPhaseCommit for FiledWriter {
         stored: &UploadedFiles,
     ) -> Result<Option<Arc<dyn LocalFiles>>> {
         let files = self.files.iter();
-        let files = files.filter(|(name, _)| committables.contains(&name.as_bytes()));
+        let files = files.filter(|output| committables.contains(&output.name.as_bytes()));
         Ok(Some(Arc::new(Kept(files.cloned().collect(), stored.clone()))))
     }
 }
 
-struct Kept(Vec<(String, String)>, UploadedFiles);
+struct Kept(Vec<Output>, UploadedFiles);
 
 impl LocalFiles for Kept {
     fn names(&self) -> Result<Vec<String>, String> {
-        Ok(self.0.iter().map(|(name, _)| name.clone()).collect())
+        Ok(self.0.iter().map(|output| output.name.clone()).collect())
     }
 
     fn read(&self, name: &str) -> Result<Vec<u8>, String> {
-        let found = self.0.iter().find(|(known, _)| known == name);
-        let (_, text) = found.ok_or("it is not there")?;
-        Ok(text.clone().into_bytes())
+        let found = self.0.iter().find(|output| output.name == name);
+        Ok(found.ok_or("it is not there")?.text.clone().into_bytes())
+    }
+
+    fn linkable(&self, name: &str) -> Option<LinkableFile<'_>> {
+        let Output { text, file, .. } = self.0.iter().find(|output| output.name == name)?;
+        let checksum = Checksum::of(text.as_bytes());
+        Some(LinkableFile { file: file.as_ref()?, length: text.len() as u64, checksum })
     }
 
     fn stored(&self) -> &UploadedFiles {
@@ -191,6 +219,27 @@ fn a_checkpoint_keeps_the_files_of_all_that_is_not_committed() {
     let _ = job.wait();
     assert!(sink.seen().is_empty(), "nothing was recovered yet");
     let seen = recovered(&sink, folder.path(), Restore::Latest);
+    assert!(seen.len() >= 6, "{} epochs of two subtasks", seen.len());
+    assert!(numbers(&seen) > 0);
+}
+
+#[test]
+fn a_checkpoint_on_the_same_disk_links_the_files_instead_of_copying_them() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let files = Arc::default();
+    let sink = Filed { linkable: Some(Arc::clone(&files)), ..Filed::default() };
+    let job = start(&sink, folder.path(), Restore::Nothing);
+    checkpoints(folder.path(), 3);
+    job.cancel();
+    let _ = job.wait();
+
+    let files = std::mem::take(&mut *files.lock().unwrap_or_else(PoisonError::into_inner));
+    let named =
+        files.iter().filter(|file| file.metadata().expect("it is open").nlink() == 1).count();
+    assert!(named >= 6, "{named} epochs of two subtasks");
+
+    drop(files);
+    let seen = recovered(&Filed::default(), folder.path(), Restore::Latest);
     assert!(seen.len() >= 6, "{} epochs of two subtasks", seen.len());
     assert!(numbers(&seen) > 0);
 }

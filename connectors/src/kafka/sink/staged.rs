@@ -185,7 +185,7 @@ impl Staged {
     /// for an epoch without records.
     pub(super) fn prepared(&mut self) -> Result<Option<Vec<u8>>> {
         let waits = matches!(self.prepared.front(), Some(Prepared::Epoch { spilled: true, .. }));
-        // The thread's committable is empty. It only tells that the epoch's file is complete.
+        // The thread's committable is empty. It only tells that the epoch's segments are written.
         if waits
             && let Some(spiller) = &mut self.spiller
             && spiller.poll_committable()?.is_none()
@@ -202,10 +202,11 @@ impl Staged {
             return Ok(Some(Committable::close(rest, about, &[])));
         }
 
-        let file = self.closed.lock().pop_front();
-        let file = file.ok_or_else(|| Error::internal("an epoch was spilled without a file"))?;
-        let committable = Committable::close(rest, about, &file.segments);
-        self.spilled.add(&about, file);
+        let epoch = self.closed.lock().pop_front();
+        let epoch = epoch.ok_or_else(|| Error::internal("an epoch was spilled without a file"))?;
+        let segments = Vec::from_iter(epoch.iter().map(|spilled| spilled.segment));
+        let committable = Committable::close(rest, about, &segments);
+        self.spilled.add(&about, epoch);
         Ok(Some(committable))
     }
 
