@@ -293,12 +293,13 @@ impl CheckpointStorage for LocalStorage {
         let target = self.full(path)?;
         let folder = target.parent().unwrap_or(&self.root);
         self.create_folder(path, folder)?;
-        if !links::try_link(file, folder, &target) {
+        if let Err(error) = links::link(file, folder, &target) {
+            tracing::debug!("could not link {}, so it is copied: {error}", target.display());
             return Ok(false);
         }
 
         sync_file(file).and_then(|()| sync_folder(folder)).map_err(|error| {
-            // A file that has lost its name can't get another, so a later attempt doesn't trust a second sync.
+            // A second sync could succeed although data was lost. Once the file has lost its name, it can only be copied.
             drop(fs::remove_file(&target));
             self.failed("sync", path, &error)
         })?;

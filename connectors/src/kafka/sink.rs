@@ -90,7 +90,7 @@ const BUFFERS_PER_QUEUE: u32 = 4;
 /// The job must take checkpoints, and consumers must read with `read_committed`. Records become visible after the
 /// checkpoint that covers them, so they are late by the checkpoint interval and the time to send them. Until then a
 /// subtask keeps them in memory, or on disk if they are too many ([`KafkaSinkBuilder::max_epoch_memory`]). The
-/// checkpoint has a copy, so nothing is lost, however long a recovery takes.
+/// checkpoint has them too, so nothing is lost, however long a recovery takes.
 ///
 /// Never change the compacted progress topic. A job can't start from a checkpoint that is older than the committed
 /// output, nor without one, unless [`KafkaSinkBuilder::allow_reemit`] is set. If a second run of the job starts,

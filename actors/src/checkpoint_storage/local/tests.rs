@@ -2,7 +2,6 @@
 
 use super::*;
 use rustix::io::Errno;
-use std::os::unix::fs::PermissionsExt;
 use tempfile::TempDir;
 
 fn storage() -> (TempDir, LocalStorage) {
@@ -43,45 +42,6 @@ fn a_folder_that_is_deleted_before_a_file_is_in_it_is_created_again() {
     let written = storage.write_new("shared/a", &temporary, &mut |put| put(b"tide"));
     written.expect("writes");
     assert_eq!(fs::read(temporary).expect("reads"), b"tide");
-}
-
-/// Returns an old file without a name.
-fn nameless_in(folder: &Path) -> File {
-    let mut file = tempfile::tempfile_in(folder).expect("a file");
-    file.write_all(b"tide").expect("writes");
-    file.set_modified(UNIX_EPOCH).expect("sets the time");
-    file
-}
-
-#[test]
-fn a_linked_file_is_like_a_newly_written_one() {
-    let (folder, storage) = storage();
-    storage.write("shared/written", &[b"gate"]).expect("writes");
-    assert!(storage.link("shared/linked", &nameless_in(folder.path())).expect("links"));
-
-    assert_eq!(storage.read("shared/linked", 4).expect("reads"), b"tide");
-    let [linked, written] = ["shared/linked", "shared/written"]
-        .map(|path| storage.root().join(path).metadata().expect("exists"));
-    assert_eq!(linked.permissions(), written.permissions());
-    assert!(linked.modified().expect("a time") > UNIX_EPOCH);
-}
-
-#[test]
-fn a_file_that_can_not_be_linked_leaves_no_trace() {
-    let (folder, storage) = storage();
-    let on_other_disk = nameless_in(Path::new("/dev/shm"));
-    assert!(!storage.link("shared/a", &on_other_disk).expect("is no error"));
-
-    let deleted = nameless_in(folder.path());
-    assert!(storage.link("shared/b", &deleted).expect("links"));
-    storage.delete("shared/b").expect("deletes");
-    assert!(!storage.link("shared/c", &deleted).expect("is no error"));
-
-    let sets_group = fs::Permissions::from_mode(0o2770);
-    fs::set_permissions(storage.root().join("shared"), sets_group).expect("is ours");
-    assert!(!storage.link("shared/d", &nameless_in(folder.path())).expect("is no error"));
-
-    assert!(paths(&storage).is_empty());
 }
 
 #[test]

@@ -23,7 +23,7 @@ const INLINE_SHARE: usize = 256;
 /// Maximum size of epochs that are committed together, in bytes. They queue up while an earlier commit takes long.
 const MAX_BATCH_BYTES: u64 = 64 << 20;
 
-/// Maximum number of uncommitted epochs. Each keeps a file open.
+/// Maximum number of uncommitted epochs. Each keeps at least one file open.
 const MAX_UNCOMMITTED_EPOCHS: usize = 32;
 
 /// Output of one subtask that is not committed yet.
@@ -202,7 +202,7 @@ impl Staged {
             return Ok(Some(Committable::close(rest, about, &[])));
         }
 
-        let epoch = self.closed.lock().pop_front();
+        let epoch = self.closed.lock().pop_front().filter(|epoch| !epoch.is_empty());
         let epoch = epoch.ok_or_else(|| Error::internal("an epoch was spilled without a file"))?;
         let segments = Vec::from_iter(epoch.iter().map(|spilled| spilled.segment));
         let committable = Committable::close(rest, about, &segments);
