@@ -15,6 +15,7 @@ const HARMLESS: &[(&str, &str)] = &[
     ("arrow-ipc", "zstd"),
     ("arrow-schema", "canonical_extension_types"),
     ("base64", "simd-unsafe"),
+    ("bytemuck", "bytemuck_derive derive"),
     ("bytes", "serde"),
     ("crypto-common", "getrandom rand_core"),
     ("digest", "mac subtle"),

@@ -26,7 +26,7 @@ pub struct Typed {
     pub data_type: DataType,
     pub constant: Option<ScalarValue>,
     operations: usize,
-    /// The same without arrays, unless it is a constant.
+    /// Computes it without arrays. A constant has none.
     pub on_values: Option<OnValues>,
 }
 
