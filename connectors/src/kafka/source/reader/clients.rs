@@ -10,6 +10,7 @@ use rdkafka::TopicPartitionList;
 use rdkafka::consumer::Consumer as _;
 use std::sync::Arc;
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::memory::trim_system_heap;
 
 impl<D: Deserializer> KafkaReader<D> {
     /// Returns the client that reads `partitions` more. Several partitions need a client with other limits.
@@ -77,7 +78,11 @@ impl<D: Deserializer> KafkaReader<D> {
         // Closing a client can block. If no thread starts, it happens here.
         let unused: Vec<_> = self.consumers.splice(1.., [consumer]).collect();
         let closer = std::thread::Builder::new().name("tidegate-kafka-close".into());
-        let _ = closer.spawn(move || drop(unused));
+        let _ = closer.spawn(move || {
+            drop(unused);
+            // The new client's threads have other heaps, so they would never reuse the memory of the old queues.
+            trim_system_heap();
+        });
         Ok(())
     }
 }
