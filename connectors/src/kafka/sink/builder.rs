@@ -315,8 +315,8 @@ impl<T: 'static> KafkaSinkBuilder<T> {
         self
     }
 
-    /// Limits the memory of a subtask for output that waits for its checkpoint, with exactly once. More output goes
-    /// to [`KafkaSinkBuilder::spill_dir`]. The default is 32 MiB.
+    /// Limits the memory of a subtask for output that waits for its checkpoint, with exactly once. The default is
+    /// 32 MiB. If the output between two checkpoints exceeds 1/256 of that, it goes to [`KafkaSinkBuilder::spill_dir`].
     ///
     /// ```
     /// # use tidegate::connectors::KafkaSink;
