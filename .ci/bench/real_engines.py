@@ -59,8 +59,8 @@ class Case:
                 options += [name] if value is True else [name, str(value)]
         return options
 
-    def script(self) -> str:
-        return real_sql.between_topics(self.query, self.broker, self.input, self.output)
+    def script(self, batch_size: int | None = None) -> str:
+        return real_sql.between_topics(self.query, self.broker, self.input, self.output, batch_size)
 
     @contextlib.contextmanager
     def job_options(self) -> Iterator[list[str]]:
@@ -155,7 +155,7 @@ class Flink:
         java = ["java", "-Xmx1g", *JAVA_OPENS, "-Dlog4j2.level=OFF", "-cp", classpath, "RealJobs"]
         self.process = subprocess.Popen(java, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         self.proc = pathlib.Path(f"/proc/{self.process.pid}")
-        self.options = ["--batch-size", str(batch_size)]
+        self.batch_size = batch_size
 
     def close(self) -> None:
         self.process.terminate()
@@ -168,7 +168,7 @@ class Flink:
         began = time.monotonic()
 
         with case.job_options() as options:
-            self.send([*options, "--script", case.script()] if self.uses_sql else options)
+            self.send([*options, "--script", case.script(self.batch_size)] if self.uses_sql else options)
             self.wait()
 
         peak_kb = (self.proc / "status").read_text().split("VmHWM:")[1].split()[0]
@@ -183,7 +183,7 @@ class Flink:
             self.wait()
 
     def send(self, options: list[str]) -> None:
-        print("\t".join(self.options + options), file=self.process.stdin, flush=True)
+        print("--batch-size", self.batch_size, *options, sep="\t", file=self.process.stdin, flush=True)
 
     def wait(self) -> None:
         if "done\n" not in (self.process.stdout or []):

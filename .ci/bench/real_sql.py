@@ -32,14 +32,15 @@ PARQUET_QUERIES = {
 }
 
 
-def between_topics(job: str, broker: str, source: str, target: str) -> str:
+def between_topics(job: str, broker: str, source: str, target: str, batch_size: int | None) -> str:
     read, written, query = JOBS[job]
     kafka = f"'connector' = 'kafka', 'properties.bootstrap.servers' = '{broker}', 'value.format' = 'json'"
+    batches = f", 'properties.batch.size' = '{batch_size}'" if batch_size else ""
 
     # With a used prefix, a sink would first spend time on the transactions of earlier jobs.
     return f"""CREATE TABLE orders ({read}) WITH ({kafka}, 'topic' = '{source}', 'properties.isolation.level' = 'read_committed',
             'scan.startup.mode' = 'earliest-offset', 'scan.bounded.mode' = 'latest-offset');
         CREATE TABLE results ({written}) WITH ({kafka}, 'topic' = '{target}', 'key.format' = 'raw', 'key.fields' = 'customer',
             'sink.delivery-guarantee' = 'exactly-once', 'sink.transactional-id-prefix' = 'sql-{time.time_ns()}',
-            'properties.transaction.timeout.ms' = '900000', 'properties.linger.ms' = '5');
+            'properties.transaction.timeout.ms' = '900000', 'properties.linger.ms' = '5'{batches});
         INSERT INTO results {query}""".replace("\n", " ")

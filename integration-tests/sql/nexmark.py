@@ -27,10 +27,13 @@ TABLES = {
 QUERIES = sorted({*range(24)} - {6})
 SINK = r"(?s)(TABLE nexmark_q.*?)(PARTITIONED BY|WITH) \(.*?;"
 
+# Flink has no lookups in files, so it runs q13 as a regular join.
+LOOKUP = "FOR SYSTEM_TIME AS OF B.p_time"
+
 # From so many events, q23 makes 1.6 million rows.
 Q23_EVENTS = 10_000
 
-# The settings with which NEXMark's own harness runs Flink. Updates of a group are then merged before they are emitted.
+# The mini-batches with which NEXMark's own harness runs Flink. Updates of a group are then merged before they are emitted.
 MINI_BATCHES = """SET 'table.exec.mini-batch.enabled' = 'true'; SET 'table.exec.mini-batch.allow-latency' = '2 s';
     SET 'table.exec.mini-batch.size' = '50000';"""
 
@@ -78,9 +81,9 @@ def comparable(rows: Rows, script: str) -> Rows:
 
 
 def for_flink(script: str) -> str:
-    """Flink drops the last window in processing time, has no lookups in files, and reserves the word dateTime."""
+    """Flink drops the last window in processing time, and reserves the word dateTime."""
     script = script.replace("DESCRIPTOR(p_time)", "DESCRIPTOR(`dateTime`)").replace("A.dateTime", "A.`dateTime`")
-    return script.replace("FOR SYSTEM_TIME AS OF B.p_time", "").replace("connector.path", "path").replace(".type'", "'")
+    return script.replace(LOOKUP, "").replace("connector.path", "path").replace(".type'", "'")
 
 
 def rows_in_flink(flink: Flink, script: str) -> Rows:
@@ -127,6 +130,8 @@ def compare_speed(queries: Path, flink: Flink, numbers: list[int], events: int, 
 
     for number in numbers:
         text = re.sub(SINK, r"\1 WITH ('connector' = 'blackhole');", query(queries, number))
+        # A regular join keeps each bid, so with a lookup we would have less work than Flink.
+        text = text.replace(LOOKUP, "")
         declared = tables(Q23_EVENTS, stretch=100) if number == 23 else usual
         # Mini-batches change nothing for a query without state.
         settings = ["", MINI_BATCHES] if re.search("GROUP BY|JOIN|OVER", text) else [""]
