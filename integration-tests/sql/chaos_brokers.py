@@ -14,6 +14,8 @@ DELAY_SECONDS = 5
 # About half of the job's traffic with each broker.
 QUOTA_BYTES_PER_SECOND = 1000
 MIN_THROTTLED_MS = 20_000
+# With records of this size, the sink spills the output of each checkpoint, and a repeated commit reads it from files.
+SPILLED_RECORD_BYTES = 10_000
 
 
 class Kafka4(test_brokers.Brokers):
@@ -22,7 +24,7 @@ class Kafka4(test_brokers.Brokers):
         self.addCleanup(self.proxy.close)
 
     def test_a_crash_of_each_broker(self) -> None:
-        with self.copying(SERVERS) as job:
+        with self.copying(SERVERS, SPILLED_RECORD_BYTES) as job:
             for broker in PORTS:
                 self.restart_broker(job, broker, "kill")
 
@@ -119,7 +121,7 @@ class Kafka4(test_brokers.Brokers):
             job.start()
 
     def test_a_late_commit_in_a_transaction_of_the_next_run(self) -> None:
-        with self.copying(PROXIES) as job:
+        with self.copying(PROXIES, SPILLED_RECORD_BYTES) as job:
             late = self.hold_commit()
             job.kill()
             successor = self.proxy.hold_next_end(self.first_subtask())

@@ -16,10 +16,11 @@ ROUND_INTERVAL_SECONDS = 0.1
 
 
 class CopyJob:
-    def __init__(self, cluster: Cluster, servers: str, cleanup: ExitStack) -> None:
+    def __init__(self, cluster: Cluster, servers: str, cleanup: ExitStack, padding: int) -> None:
         self.cluster = cluster
         self.servers = servers
         self.cleanup = cleanup
+        self.padding = padding
         self.folder = folder()
 
         # The client id and the consumer group. The names of all topics contain it, including the progress topic's.
@@ -55,10 +56,10 @@ class CopyJob:
             'properties.bootstrap.servers' = '{self.servers}', 'properties.client.id' = '{self.name}'"""
         script = f"""CREATE TABLE i (k INT, n INT) WITH ({common}, 'topic' = '{self.input}',
                 'properties.group.id' = '{self.name}', 'scan.startup.mode' = 'earliest-offset');
-            CREATE TABLE o (k INT, n INT) WITH ({common}, 'topic' = '{self.output}',
+            CREATE TABLE o (k INT, n INT, padding STRING) WITH ({common}, 'topic' = '{self.output}',
                 'key.format' = 'json', 'key.fields' = 'k',
                 'sink.delivery-guarantee' = 'exactly-once', 'sink.transactional-id-prefix' = '{self.name}');
-            INSERT INTO o SELECT * FROM i"""
+            INSERT INTO o SELECT k, n, REPEAT('x', {self.padding}) FROM i"""
 
         # A restart would hide that a fault has failed the job.
         options = [f"--parallelism={PARALLELISM}", "--restart=none", "--restore=latest", "--checkpoint-interval=300"]
@@ -82,6 +83,7 @@ class CopyJob:
                 raise kafka.KafkaException(message.error())
 
             row = json.loads(message.value())
+            assert row["padding"] == "x" * self.padding, f"record {row['n']} of key {row['k']} is damaged"
             expected = self.rounds_read[row["k"]]
             assert row["n"] == expected, f"key {row['k']} has record {row['n']} in place of {expected}"
             self.rounds_read[row["k"]] += 1

@@ -21,10 +21,10 @@ class Brokers(unittest.TestCase):
         cls.addClassCleanup(delattr, cls, "cluster")
 
     @contextmanager
-    def copying(self, servers: str) -> Iterator[CopyJob]:
+    def copying(self, servers: str, padding: int = 0) -> Iterator[CopyJob]:
         """Runs a job from before the block until after it, and checks all of its output."""
         with ExitStack() as cleanup:
-            job = CopyJob(self.cluster, servers, cleanup)
+            job = CopyJob(self.cluster, servers, cleanup, padding)
             job.start()
             try:
                 job.await_progress()
