@@ -1,8 +1,73 @@
 //! The interface of operators.
 //!
-//! An operator is a plain struct. [`Operator::process`] takes a record and emits any number of records. All other hooks
-//! but [`Operator::state`] have a default. The struct in a job's definition is a prototype: each subtask opens a clone
-//! of it.
+//! An operator is a plain struct. [`Operator::process`] takes a record and emits any number of
+//! records. All other hooks but [`Operator::state`] have a default. The struct in a job's
+//! definition is a prototype: each subtask opens a clone of it.
+//!
+//! # The order of calls
+//!
+//! A subtask runs in steps. Each step passes on waiting records and signals, and ends with a turn.
+//! The caller of the hooks is `Node`, in `node.rs`.
+//!
+//! ```text
+//! definition    state_parameters
+//!
+//! start         open
+//!   restore     state_parameters → state (load) → watermark (the restored one, if any)
+//!
+//! each step ─┬─ room, before each batch or read of the source
+//!            │
+//!            ├─ input, in the order of the stream
+//!            │    record      process; a fork may first call ignores, and skip the record
+//!            │    watermark   emit_gathered → watermark ─┬─ Forward → output_watermark
+//!            │                                           ├─ Swallow
+//!            │                                           └─ Suspended
+//!            │    idleness    emit_gathered → forwards_idleness → (if true) idle
+//!            │    barrier     emit_gathered → mark → begin_checkpoint → state (start, write)
+//!            │
+//!            └─ turn
+//!                 1. emit_gathered
+//!                 2. state (write, spill, evict)    if a snapshot is pending or memory is limited
+//!                 3. resume                         if suspended, and downstream has room
+//!                 4. uses_monotonic_time            selects the clock for 5 to 7
+//!                 5. input_paused → held_back       if the subtask could not take input
+//!                 6. turn
+//!                 7. next_timer → timer             while one is due, and downstream has room
+//!
+//! between steps completed; state (abort a snapshot, answer a query); a barrier, as above
+//!
+//! end           watermark (Timestamp::MAX) → Forward → finish
+//!               No timer fires after the end of the input, but barriers and completed may follow.
+//! ```
+//!
+//! # Pending output
+//!
+//! An operator whose output can't leave yet is *suspended*. The subtask then takes no input for it,
+//! and holds its signals in order. Turns and timers continue.
+//!
+//! ```text
+//!                 a watermark arrives, and watermark returns Suspended
+//!                 a barrier arrives while emitting
+//!                 idleness arrives while awaits, or while emitting without room
+//!   ┌─────────┐ ─────────────────────────────────────────────────▶ ┌───────────┐ ──┐ resume
+//!   │ running │                                                    │ suspended │   │ returns
+//!   └─────────┘ ◀───────────────────────────────────────────────── └───────────┘ ◀─┘ Suspended
+//!     │     ▲     resume returns Forward or Swallow; the held
+//!     │     │     signals follow, and may suspend it again
+//!     ▼     │
+//!   ┌─────────┐   while room returns false. The subtask takes no further input, but signals that
+//!   │  full   │   still arrive are handled as above. Being full causes no call of resume.
+//!   └─────────┘
+//!
+//!   answer            holds back                 the operator continues
+//!   room is false     batches and reads          at its timer, or after its waker is called
+//!   emitting is true  barriers, spills, queries  at its timer; if suspended, also in resume, which
+//!                                                is repeated while downstream has room
+//!   awaits is true    idleness                   at its timer, or after its waker is called;
+//!                                                resume is not repeated, so the subtask can sleep
+//! ```
+//!
+//! A watermark also waits, unseen by the operator, while a later stage holds a barrier.
 
 use crate::build::OpenContext;
 use crate::channel::{AnyBatch, EdgeId, Message, Outbox, Signal};
@@ -117,7 +182,9 @@ pub trait Operator<In>: Sized + 'static {
         None
     }
 
-    /// Returns `true` if it takes records. Otherwise it must set a timer, after which it is asked again.
+    /// Returns `true` if the operator takes more input. The rest of a batch still arrives after
+    /// `false`. The subtask may then sleep, so the operator must set a timer, or have its
+    /// [waker](OpenContext::waker) called when it can continue.
     #[inline(always)]
     fn room(&self) -> bool {
         true
