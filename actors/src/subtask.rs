@@ -33,7 +33,9 @@ use std::time::{Duration, Instant};
 use tidegate_engine::build::{Begun, BuildContext};
 use tidegate_engine::channel::{EdgeId, Message as EdgeMessage};
 use tidegate_engine::checkpoint::progress::Listening;
-use tidegate_engine::checkpoint::{Participant, Rehearsal, RestoredJob, SubtaskRef};
+use tidegate_engine::checkpoint::{
+    Participant, ParticipantSettings, Rehearsal, RestoredJob, SubtaskRef,
+};
 use tidegate_engine::clock::Clock;
 use tidegate_engine::error::{Error, Result, catch};
 use tidegate_engine::flow::{RateLimiter, StageControl};
@@ -189,28 +191,30 @@ impl SubtaskActor {
 
     fn create_participant(&self) -> Participant {
         let Shared { job, restored, .. } = &self.shared;
-        let mode = job.settings.checkpoints.as_ref().map(|c| c.mode).unwrap_or_default();
         let rehearsal = self.shared.rehearsal;
         let predecessor = preloaded::remove(self.reference());
-        let deadline =
+        let warm_up_deadline =
             rehearsal.map(|kind| preloaded::warm_up_deadline(kind, predecessor.is_some()));
-        let participant = Participant::new(self.exit.subtask, mode, restored.clone())
-            .of_program(program::identifier())
-            .reporting_progress(self.turn_extender())
-            .rehearsing(rehearsal)
-            .warming_up(deadline)
-            .following(predecessor);
 
-        let Some(state) = &self.shared.state else {
-            return participant;
-        };
-        let participant = participant.spilling(state.spill(&local_task_manager(), &job.name));
-        let fits =
-            restored.as_ref().is_none_or(|restored| self.shared.process.can_hold(job, restored));
-        match job.settings.state {
-            StateBackend::Auto(_) if fits => participant.spill_on_request(),
-            _ => participant,
-        }
+        let spill =
+            self.shared.state.as_ref().map(|state| state.spill(&local_task_manager(), &job.name));
+        let spills_when_short = spill.is_some()
+            && matches!(job.settings.state, StateBackend::Auto(_))
+            && restored.as_ref().is_none_or(|restored| self.shared.process.can_hold(job, restored));
+
+        Participant::new(ParticipantSettings {
+            subtask: self.exit.subtask,
+            mode: job.settings.checkpoints.as_ref().map(|c| c.mode).unwrap_or_default(),
+            restored: restored.clone(),
+            spill,
+            spills_when_short,
+            progress: Some(self.turn_extender()),
+            program: program::identifier(),
+            saved_in_a_turn: None,
+            rehearsal,
+            warm_up_deadline,
+            predecessor,
+        })
     }
 
     fn end(&mut self, status: ExitStatus, ctx: &mut Context<Self>) {

@@ -14,6 +14,7 @@ mod chaining;
 mod changes;
 mod checked;
 mod connect;
+mod endpoints;
 mod joins;
 mod keyed;
 mod lineage;

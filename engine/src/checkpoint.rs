@@ -85,7 +85,7 @@ pub use lookup::{FoundEntries, Wanted};
 pub use metadata::{CheckpointMetadata, FileRef, SubtaskFile};
 pub(crate) use parameters::Millis;
 pub use parameters::{Effect, SavedParameters, StateParameters};
-pub use participant::{Participant, Timing};
+pub use participant::{Participant, ParticipantSettings, Timing};
 pub use pending_commits::PendingCommits;
 pub use prefix_storage::PrefixStorage;
 pub use protocol::{

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use tidegate_engine::build::{Begun, BuildContext, OpenContext};
 use tidegate_engine::channel::Signal;
 use tidegate_engine::checkpoint::{
-    CheckpointId, CheckpointMode, CheckpointSettings, OperatorSnapshot, Participant, RestoredJob,
-    StateData, StateKind, StateSnapshot,
+    CheckpointId, CheckpointSettings, OperatorSnapshot, Participant, ParticipantSettings,
+    RestoredJob, StateData, StateKind, StateSnapshot,
 };
 use tidegate_engine::clock::Clock;
 use tidegate_engine::error::{Error, Result};
@@ -105,7 +105,11 @@ impl Surroundings {
         let clock = attempt.clock.clone().unwrap_or(Clock::System);
         let mut build = BuildContext::new(job, subtask, clock, stats, waker);
         let restored = attempt.restored.clone();
-        build.participant = Participant::new(subtask, CheckpointMode::ExactlyOnce, restored);
+        build.participant = Participant::new(ParticipantSettings {
+            subtask,
+            restored,
+            ..ParticipantSettings::default()
+        });
         if !attempt.begun.is_empty() {
             let mut begun = Begun::default();
             begun.insert(OperatorId(0), attempt.begun.clone());

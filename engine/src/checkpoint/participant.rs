@@ -3,6 +3,7 @@
 mod handover;
 
 use super::barrier::{Barrier, CheckpointId, CheckpointMode};
+use super::handover::Rehearsal;
 use super::log::LogLimits;
 use super::marks::KnownMarks;
 use super::progress::{Listener, Listening};
@@ -17,6 +18,7 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Instant;
 
 /// The cost of a checkpoint for one subtask, in milliseconds unless stated otherwise.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -44,17 +46,36 @@ const SAVED_IN_A_TURN: usize = 32768;
 #[derive(Clone, Default)]
 pub struct Participant(Rc<Shared>);
 
+/// The values that are fixed for the life of a [`Participant`].
+#[derive(Default)]
+pub struct ParticipantSettings {
+    /// The index of the subtask.
+    pub subtask: u32,
+    /// Decides if channels wait for each other's barriers.
+    pub mode: CheckpointMode,
+    /// The checkpoint of which the subtask loads its share.
+    pub restored: Option<Arc<RestoredJob>>,
+    /// The backing store for large state.
+    pub spill: Option<Rc<dyn BackingStoreFactory>>,
+    /// `true` if state stays in memory until memory runs short.
+    pub spills_when_short: bool,
+    /// The listener for the progress of loads and spills.
+    pub progress: Option<Listener>,
+    /// Identifies the build of the running program.
+    pub program: Option<&'static str>,
+    /// Limits the state entries that a stage saves in one turn, for tests.
+    pub saved_in_a_turn: Option<usize>,
+    /// Makes the subtask only rehearse.
+    pub rehearsal: Option<Rehearsal>,
+    /// The time until which tables warm up after their load.
+    pub warm_up_deadline: Option<Instant>,
+    /// The subtask that has loaded tables for this one.
+    pub predecessor: Option<Participant>,
+}
+
 #[derive(Default)]
 struct Shared {
-    subtask: u32,
-    /// Replaces [`SAVED_IN_A_TURN`] in tests.
-    saved_in_a_turn: Option<usize>,
-    mode: CheckpointMode,
-    restored: Option<Arc<RestoredJob>>,
-    spill: Option<Rc<dyn BackingStoreFactory>>,
-    spills_when_short: bool,
-    progress: Option<Listener>,
-    program: Option<u64>,
+    settings: ParticipantSettings,
     log_limits: Cell<Option<LogLimits>>,
     leaves: Cell<u32>,
     pending: RefCell<VecDeque<PendingCheckpoint>>,
@@ -74,7 +95,7 @@ struct Shared {
 
 impl fmt::Debug for Participant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Participant").field(&self.0.subtask).finish()
+        f.debug_tuple("Participant").field(&self.0.settings.subtask).finish()
     }
 }
 
@@ -98,70 +119,29 @@ struct PendingCheckpoint {
 }
 
 impl Participant {
-    /// Creates the participant of `subtask`, which loads its share of `restored`.
-    pub fn new(subtask: u32, mode: CheckpointMode, restored: Option<Arc<RestoredJob>>) -> Self {
-        Participant(Rc::new(Shared { subtask, mode, restored, ..Shared::default() }))
-    }
-
-    /// Sets the backing store for large state. Must be called before any stage has a clone.
-    pub fn spilling(mut self, spill: Rc<dyn BackingStoreFactory>) -> Self {
-        if let Some(shared) = Rc::get_mut(&mut self.0) {
-            shared.spill = Some(spill);
-        }
-        self
-    }
-
-    /// Keeps state in memory until memory runs short. Must be called before any stage has a clone.
-    pub fn spill_on_request(mut self) -> Self {
-        if let Some(shared) = Rc::get_mut(&mut self.0) {
-            shared.spills_when_short = true;
-        }
-        self
+    /// Creates the participant of a subtask.
+    pub fn new(settings: ParticipantSettings) -> Self {
+        Participant(Rc::new(Shared { settings, ..Shared::default() }))
     }
 
     /// Returns `true` if state spills from the start. Restored files always require that.
     pub fn must_spill_from_start(&self) -> bool {
-        !self.0.spills_when_short || self.0.restored.as_ref().is_some_and(|job| job.has_files())
-    }
-
-    /// Sets the listener for the progress of loads and spills. Must be called before any stage has a clone.
-    pub fn reporting_progress(mut self, listener: Listener) -> Self {
-        if let Some(shared) = Rc::get_mut(&mut self.0) {
-            shared.progress = Some(listener);
-        }
-        self
-    }
-
-    /// Identifies the build of the running program. Must be called before any stage has a clone.
-    pub fn of_program(mut self, identifier: Option<&str>) -> Self {
-        if let Some(shared) = Rc::get_mut(&mut self.0) {
-            shared.program = identifier.map(key_hash);
-        }
-        self
+        !self.0.settings.spills_when_short || self.restored().is_some_and(|job| job.has_files())
     }
 
     /// Returns a number that no other build has. If the build is unknown, each call gives a new one.
     pub(super) fn program(&self) -> u64 {
-        self.0.program.unwrap_or_else(random)
+        self.0.settings.program.map_or_else(random, key_hash)
     }
 
     /// Reports the progress of a load or a spill until the result is dropped.
     pub(crate) fn report_progress(&self) -> Listening {
-        Listening::start(self.0.progress.clone())
-    }
-
-    /// Limits the state entries that a stage saves in one turn. Must be called before any stage has
-    /// a clone.
-    pub fn saving_at_most(mut self, entries: usize) -> Self {
-        if let Some(shared) = Rc::get_mut(&mut self.0) {
-            shared.saved_in_a_turn = Some(entries.max(1));
-        }
-        self
+        Listening::start(self.0.settings.progress.clone())
     }
 
     /// Returns the number of state entries that a stage saves in one turn.
     pub fn saved_in_a_turn(&self) -> usize {
-        self.0.saved_in_a_turn.unwrap_or(SAVED_IN_A_TURN)
+        self.0.settings.saved_in_a_turn.unwrap_or(SAVED_IN_A_TURN).max(1)
     }
 
     pub(crate) fn set_log_limits(&self, limits: Option<LogLimits>) {
@@ -174,17 +154,17 @@ impl Participant {
 
     /// Returns the factory of backing stores, if state may become larger than memory.
     pub fn spill(&self) -> Option<&Rc<dyn BackingStoreFactory>> {
-        self.0.spill.as_ref()
+        self.0.settings.spill.as_ref()
     }
 
     /// Returns the checkpoint mode. It decides if channels wait for each other's barriers.
     pub fn mode(&self) -> CheckpointMode {
-        self.0.mode
+        self.0.settings.mode
     }
 
     /// Returns the checkpoint that this attempt started from.
     pub fn restored(&self) -> Option<&Arc<RestoredJob>> {
-        self.0.restored.as_ref()
+        self.0.settings.restored.as_ref()
     }
 
     /// Adds a leaf: the end of the chain, or of a section that an exchange separates from the rest.
@@ -344,7 +324,7 @@ impl Participant {
         Some(TaskStateSnapshot {
             barrier: done.barrier,
             task,
-            subtask: self.0.subtask,
+            subtask: self.0.settings.subtask,
             operators: done.operators,
             timing: Timing {
                 alignment: done.alignment,
@@ -364,7 +344,7 @@ mod tests {
 
     #[test]
     fn a_snapshot_is_complete_after_the_head_all_leaves_and_all_stages() {
-        let participant = Participant::new(0, CheckpointMode::ExactlyOnce, None);
+        let participant = Participant::default();
         participant.add_leaf();
         let barrier = Barrier::checkpoint(1);
         participant.reach_leaf(barrier);
@@ -379,7 +359,7 @@ mod tests {
 
     #[test]
     fn an_aborted_checkpoint_is_not_resumed() {
-        let participant = Participant::new(0, CheckpointMode::ExactlyOnce, None);
+        let participant = Participant::default();
         let barrier = Barrier::checkpoint(1);
         participant.abort(barrier.id);
         participant.triggered(barrier);

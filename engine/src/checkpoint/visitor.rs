@@ -217,7 +217,7 @@ impl<'a> StateVisitor<'a> {
     }
 
     /// Visits keyed state.
-    pub fn keyed(&mut self, name: &str, state: &mut (impl CheckpointedState + ?Sized)) -> Result {
+    pub fn keyed(&mut self, name: &str, state: &mut dyn CheckpointedState) -> Result {
         match &mut self.0 {
             Mode::StartSnapshot(builder) => builder.start_keyed(name, state),
             Mode::WriteSnapshot(builder, budget) => builder.save_keyed(name, state, *budget),
@@ -239,12 +239,12 @@ impl<'a> StateVisitor<'a> {
     }
 
     /// Visits a list whose elements are distributed round robin after a recovery.
-    pub fn list(&mut self, name: &str, state: &mut (impl CheckpointedList + ?Sized)) -> Result {
+    pub fn list(&mut self, name: &str, state: &mut dyn CheckpointedList) -> Result {
         self.elements(name, StateKind::List, state)
     }
 
     /// Visits a list of which each subtask gets the elements of all subtasks after a recovery.
-    pub fn union(&mut self, name: &str, state: &mut (impl CheckpointedList + ?Sized)) -> Result {
+    pub fn union(&mut self, name: &str, state: &mut dyn CheckpointedList) -> Result {
         self.elements(name, StateKind::Union, state)?;
         if let Mode::Load(from) = &self.0 {
             from.warn_of_union(name);
@@ -253,11 +253,7 @@ impl<'a> StateVisitor<'a> {
     }
 
     /// Visits a list that is the same in all subtasks.
-    pub fn broadcast(
-        &mut self,
-        name: &str,
-        state: &mut (impl CheckpointedList + ?Sized),
-    ) -> Result {
+    pub fn broadcast(&mut self, name: &str, state: &mut dyn CheckpointedList) -> Result {
         self.elements(name, StateKind::Broadcast, state)
     }
 
@@ -305,7 +301,7 @@ impl<'a> StateVisitor<'a> {
         &mut self,
         name: &str,
         kind: StateKind,
-        state: &mut (impl CheckpointedList + ?Sized),
+        state: &mut dyn CheckpointedList,
     ) -> Result {
         match &mut self.0 {
             Mode::StartSnapshot(builder) => {
@@ -342,7 +338,7 @@ fn load_elements(
     from: &mut RestoredOperator<'_>,
     name: &str,
     kind: StateKind,
-    state: &mut (impl CheckpointedList + ?Sized),
+    state: &mut dyn CheckpointedList,
 ) -> Result {
     // A state that fails the check of its type still counts as declared.
     from.skip(&[name]);

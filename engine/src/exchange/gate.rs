@@ -383,7 +383,7 @@ mod tests {
     fn alignment_is_measured_from_its_first_barrier_to_its_last() {
         let edge = (EdgeId(0), 2, ChannelSettings::default());
         let mut gate = Gate::new(&[edge], None);
-        let participant = Participant::new(0, CheckpointMode::default(), None);
+        let participant = Participant::default();
         let clock = Clock::manual(Timestamp(0));
         gate.participate(participant.clone(), clock.clone());
         let barrier = Barrier::checkpoint(1);

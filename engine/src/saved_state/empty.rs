@@ -5,7 +5,7 @@ use crate::build::BuildContext;
 use crate::checkpoint::visitor::SnapshotBuilder;
 use crate::checkpoint::{
     Barrier, BarrierKind, CheckpointMetadata, CheckpointStorage, OperatorSnapshot, Participant,
-    Rehearsal, StateVisitor, TaskStateSnapshot, Timing, write_snapshot_to,
+    ParticipantSettings, Rehearsal, StateVisitor, TaskStateSnapshot, Timing, write_snapshot_to,
 };
 use crate::clock::Clock;
 use crate::error::{Error, Result, catch};
@@ -55,8 +55,11 @@ fn empty_operators(
 ) -> Result<Vec<OperatorSnapshot>> {
     let mut context =
         BuildContext::new(job.graph().clone(), 0, Clock::System, stats.clone(), Waker::new(|| {}));
-    context.participant =
-        Participant::new(0, job.settings.channels.mode, None).rehearsing(Some(Rehearsal::Check));
+    context.participant = Participant::new(ParticipantSettings {
+        mode: job.settings.channels.mode,
+        rehearsal: Some(Rehearsal::Check),
+        ..ParticipantSettings::default()
+    });
     let mut operators = Vec::new();
 
     job.build(task, &mut context)?.each_state(&mut |operator| {

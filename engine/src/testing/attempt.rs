@@ -3,7 +3,9 @@
 use super::OperatorHarness;
 use crate::build::BuildContext;
 use crate::checkpoint::backing_store::BackingStoreFactory;
-use crate::checkpoint::{CheckpointId, CheckpointMode, OperatorSnapshot, Participant, RestoredJob};
+use crate::checkpoint::{
+    CheckpointId, OperatorSnapshot, Participant, ParticipantSettings, RestoredJob,
+};
 use crate::clock::Clock;
 use crate::error::{Error, Result};
 use crate::exchange::Keyed;
@@ -179,12 +181,13 @@ impl Attempt {
         let restored = (!self.snapshots.is_empty())
             .then(|| RestoredJob::new(CheckpointId(1), self.snapshots).of_same_program(same))
             .map(Arc::new);
-        let participant = Participant::new(self.index, CheckpointMode::default(), restored);
-        context.participant = match self.spill {
-            Some(spill) if self.when_short => participant.spilling(spill).spill_on_request(),
-            Some(spill) => participant.spilling(spill),
-            None => participant,
-        };
+        context.participant = Participant::new(ParticipantSettings {
+            subtask: self.index,
+            restored,
+            spill: self.spill,
+            spills_when_short: self.when_short,
+            ..ParticipantSettings::default()
+        });
 
         // Before the operator opens, because it looks for its side outputs then.
         for register in self.sides {

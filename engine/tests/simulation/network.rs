@@ -8,7 +8,7 @@ use tidegate_engine::build::BuildContext;
 use tidegate_engine::channel::{AnyBatch, Batch, EdgeId, Message, Outbox};
 use tidegate_engine::checkpoint::log::LogLimits;
 use tidegate_engine::checkpoint::{
-    Barrier, Notice, Participant, RestoredJob, SubtaskRef, TaskStateSnapshot,
+    Barrier, Notice, Participant, ParticipantSettings, RestoredJob, SubtaskRef, TaskStateSnapshot,
 };
 use tidegate_engine::clock::Clock;
 use tidegate_engine::graph::{TaskId, VertexId};
@@ -145,7 +145,7 @@ pub struct Network {
     pub reports: Vec<Report>,
 }
 
-/// Steps after which a job that has not come to its end never will.
+/// Steps after which a job that has not finished never will.
 const STEPS: usize = 1_000_000;
 
 impl Network {
@@ -185,11 +185,13 @@ impl Network {
             let (clock, stats) = (clock.clone(), stats.clone());
             let slice = job.settings.slice;
             let mut context = BuildContext::new(job.graph().clone(), me, clock, stats, waker);
-            let participant = Participant::new(me, mode, restored.clone());
-            context.participant = match entries {
-                Some(entries) => participant.saving_at_most(entries),
-                None => participant,
-            };
+            context.participant = Participant::new(ParticipantSettings {
+                subtask: me,
+                mode,
+                restored: restored.clone(),
+                saved_in_a_turn: entries,
+                ..ParticipantSettings::default()
+            });
             let head = job.build(TaskId(task as u32), &mut context);
             let head = head.expect("the chain is built");
             let mut subtask = Subtask::new(head, slice, context.participant.clone());

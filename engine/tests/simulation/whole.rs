@@ -12,7 +12,7 @@
 //! - I1, I2, I3: the output is that of a run without crashes, record by record.
 //! - I4: records of a key stay in order. I5: nothing is late where nothing was idle.
 //! - I6: the newest checkpoint is restored. I7: nothing is committed before one covers it.
-//! - I8: in the end all of it is. I12: every job comes to its end.
+//! - I8: in the end all of it is. I12: every job finishes.
 //!
 //! As in jobs without checkpoints, credits and the grammar of every channel are checked on the way.
 

@@ -7,7 +7,6 @@ use crate::error::{Error, Result};
 use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
-use std::rc::Rc;
 use std::time::Instant;
 
 /// Tables by the uid of their operator and the name of their state.
@@ -18,44 +17,16 @@ pub(super) struct Handover {
     notice: Cell<HandoverNotice>,
     /// The checkpoint that the next run has loaded, or still loads.
     loaded: Cell<Option<CheckpointId>>,
-    rehearsal: Option<Rehearsal>,
-    warm_up_deadline: Option<Instant>,
     /// The errors that a check has found.
     problems: RefCell<Vec<Error>>,
     /// The tables that this subtask has loaded for its successor.
     tables: RefCell<Tables>,
-    /// The subtask that has loaded tables for this one.
-    predecessor: Option<Participant>,
 }
 
 impl Participant {
-    /// Makes the subtask only rehearse. Must be called before any stage has a clone.
-    pub fn rehearsing(mut self, rehearsal: Option<Rehearsal>) -> Self {
-        if let Some(shared) = Rc::get_mut(&mut self.0) {
-            shared.handover.rehearsal = rehearsal;
-        }
-        self
-    }
-
-    /// Lets tables warm up after their load, until `deadline`. Must be called before any stage has a clone.
-    pub fn warming_up(mut self, deadline: Option<Instant>) -> Self {
-        if let Some(shared) = Rc::get_mut(&mut self.0) {
-            shared.handover.warm_up_deadline = deadline;
-        }
-        self
-    }
-
-    /// Lets the subtask use the tables that another one has loaded. Must be called before any stage has a clone.
-    pub fn following(mut self, predecessor: Option<Participant>) -> Self {
-        if let Some(shared) = Rc::get_mut(&mut self.0) {
-            shared.handover.predecessor = predecessor;
-        }
-        self
-    }
-
     /// Returns the rehearsal of this subtask; `None` if it works for real.
     pub fn rehearsal(&self) -> Option<Rehearsal> {
-        self.0.handover.rehearsal
+        self.0.settings.rehearsal
     }
 
     /// Returns `true` if the subtask opens its source.
@@ -86,7 +57,7 @@ impl Participant {
 
     /// Returns the time until which tables warm up; `None` if they don't.
     pub(in crate::checkpoint) fn warm_up_deadline(&self) -> Option<Instant> {
-        self.0.handover.warm_up_deadline
+        self.0.settings.warm_up_deadline
     }
 
     /// Passes an error on, unless the subtask only checks its state.
@@ -118,7 +89,7 @@ impl Participant {
         uid: &str,
         state: &str,
     ) -> Option<Box<dyn Any>> {
-        let predecessor = self.0.handover.predecessor.as_ref()?;
+        let predecessor = self.0.settings.predecessor.as_ref()?;
         let name = (uid.to_owned(), state.to_owned());
         let table = predecessor.0.handover.tables.borrow_mut().remove(&name);
 
@@ -128,7 +99,7 @@ impl Participant {
 
     /// Drops the predecessor's tables that this subtask has not taken.
     pub fn drop_preloaded_tables(&self) {
-        if let Some(predecessor) = &self.0.handover.predecessor {
+        if let Some(predecessor) = &self.0.settings.predecessor {
             predecessor.0.handover.tables.take();
         }
     }
@@ -139,7 +110,7 @@ impl Participant {
             spill.notify_checkpoint(notice);
         }
         // Tables that were loaded in advance keep their stores.
-        if let Some(predecessor) = &self.0.handover.predecessor {
+        if let Some(predecessor) = &self.0.settings.predecessor {
             predecessor.notify_stores(notice);
         }
     }

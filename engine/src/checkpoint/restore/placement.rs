@@ -46,7 +46,7 @@ pub(crate) struct SavedGroup {
 }
 
 impl SavedGroup {
-    /// Returns `true` if a key with this hash belongs into the group.
+    /// Returns `true` if a key with this hash belongs in the group.
     #[inline]
     pub fn has(self, hash: u64) -> bool {
         key_group(hash, self.of) == self.group

@@ -142,8 +142,8 @@ mod tests {
     use crate::checkpoint::Identity;
     use crate::checkpoint::snapshot::{IN_FLIGHT, KeyGroupSnapshot};
     use crate::checkpoint::{
-        CheckpointId, CheckpointMode, ChunkedBuffer, OperatorSnapshot, Participant, StateData,
-        StateSnapshot,
+        CheckpointId, CheckpointMode, ChunkedBuffer, OperatorSnapshot, Participant,
+        ParticipantSettings, StateData, StateSnapshot,
     };
     use crate::hash::KeyShare;
     use crate::hash::key_hash;
@@ -167,7 +167,12 @@ mod tests {
             dealing: Repartition::ByKeyGroup,
             record: PhantomData,
             overtakes: true,
-            participant: Participant::new(me, mode, restored.map(Arc::new)),
+            participant: Participant::new(ParticipantSettings {
+                subtask: me,
+                mode,
+                restored: restored.map(Arc::new),
+                ..ParticipantSettings::default()
+            }),
         }
     }
 

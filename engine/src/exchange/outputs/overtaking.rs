@@ -139,7 +139,9 @@ impl<T: Record> Channel<T> {
 mod tests {
     use super::*;
     use crate::channel::{AnyBatch, Batch, EdgeId, Message, Outbox};
-    use crate::checkpoint::{Identity, Participant, StateData, TaskStateSnapshot};
+    use crate::checkpoint::{
+        Identity, Participant, ParticipantSettings, StateData, TaskStateSnapshot,
+    };
     use crate::exchange::ChannelSettings;
     use crate::exchange::channel_state::{ChannelStateDescriptor, Repartition, SENT};
     use crate::observe::Sampling;
@@ -185,7 +187,10 @@ mod tests {
 
         /// Creates such a sender with batches of up to `batch_records`.
         fn with_batches(encoded_in_a_turn: usize, batch_records: u32) -> Self {
-            let participant = Participant::default().saving_at_most(encoded_in_a_turn);
+            let participant = Participant::new(ParticipantSettings {
+                saved_in_a_turn: Some(encoded_in_a_turn),
+                ..ParticipantSettings::default()
+            });
             let descriptor = ChannelStateDescriptor {
                 identity: Identity {
                     uid: "in flight: a -> b".to_owned(),

@@ -264,7 +264,7 @@ fn expired_entries_of_a_large_map_are_removed_in_small_steps() {
         let after = all();
         assert!(before - after <= 1024, "one step removed too much");
         (before, steps) = (after, steps + 1);
-        assert!(steps < 1000, "the sweep does not come to its end");
+        assert!(steps < 1000, "the sweep does not finish");
     }
     assert!(steps > 10 && states.tables().all(|t| t.is_empty()));
 }

@@ -54,7 +54,7 @@ pub struct World {
     pub tally: Tally,
 }
 
-/// Steps after which a run that has not come to its end never will.
+/// Steps after which a run that has not finished never will.
 const STEPS: usize = 400_000;
 
 impl World {
@@ -118,7 +118,7 @@ impl World {
         panic!("I12: the job never ends");
     }
 
-    /// Does one of the things that can happen; true when the job has come to its end.
+    /// Does one of the things that can happen; true when the job has finished.
     fn take_step(&mut self) -> bool {
         if let Some(left) = &mut self.epilogue {
             let next = left.pop();

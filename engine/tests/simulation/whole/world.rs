@@ -72,7 +72,7 @@ pub(super) enum Last {
     Drain,
 }
 
-/// Steps after which a job that has not come to its end never will.
+/// Steps after which a job that has not finished never will.
 const STEPS: usize = 1_500_000;
 /// Steps after which nothing goes wrong any more.
 const CALM: usize = 40_000;
@@ -144,7 +144,7 @@ impl World {
         !self.calm && self.dice.roll(once_in) == 0
     }
 
-    /// Does one of the things that can happen; true when the job has come to its end.
+    /// Does one of the things that can happen; true when the job has finished.
     fn take_step(&mut self) -> bool {
         let Some(attempt) = &self.attempt else {
             return self.start();

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use tidegate_engine::build::BuildContext;
 use tidegate_engine::checkpoint::index::StateIndex;
 use tidegate_engine::checkpoint::{
-    CheckpointId, CheckpointMetadata, Loaded, Participant, Rehearsal, RestoredJob, StateKind,
+    CheckpointId, CheckpointMetadata, Loaded, Participant, ParticipantSettings, Rehearsal,
+    RestoredJob, StateKind,
 };
 use tidegate_engine::clock::Clock;
 use tidegate_engine::error::{Error, Result, catch};
@@ -115,15 +116,18 @@ fn describe_size(states: &[&StateIndex]) -> String {
 fn changed_states(job: &Job, restored: &Arc<RestoredJob>) -> Vec<Error> {
     let stats = Arc::new(job_stats(job));
     let check_task = |task| {
-        let participant = Participant::new(0, job.settings.channels.mode, Some(restored.clone()))
-            .rehearsing(Some(Rehearsal::Check));
-        // Operators that spill declare further states. Their stores stay empty, so they need no database.
-        let participant = match job.settings.state.rocksdb() {
-            Some(_) => {
-                participant.spilling(Rc::new(MemorySpill::new(u64::MAX).sharing_files(true)))
-            }
-            None => participant,
+        let mut settings = ParticipantSettings {
+            mode: job.settings.channels.mode,
+            restored: Some(restored.clone()),
+            rehearsal: Some(Rehearsal::Check),
+            ..ParticipantSettings::default()
         };
+        // Operators that spill declare further states. Their stores stay empty, so they need no
+        // database.
+        if job.settings.state.rocksdb().is_some() {
+            settings.spill = Some(Rc::new(MemorySpill::new(u64::MAX).sharing_files(true)));
+        }
+        let participant = Participant::new(settings);
 
         let waker = Waker::new(|| {});
         let mut context =

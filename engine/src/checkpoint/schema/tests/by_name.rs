@@ -2,8 +2,8 @@
 
 use crate::checkpoint::visitor::SnapshotBuilder;
 use crate::checkpoint::{
-    CheckpointId, CheckpointMode, Identity, Key, Participant, Rehearsal, RestoredJob, StateValue,
-    StateVisitor,
+    CheckpointId, Identity, Key, Participant, ParticipantSettings, Rehearsal, RestoredJob,
+    StateValue, StateVisitor,
 };
 use crate::error::Result;
 use crate::hash::key_hash;
@@ -42,8 +42,10 @@ fn restore<K: Key + Debug, V: StateValue + Debug>(
             .allow_non_restored_state(saved == Saved::Droppable);
 
     let mut new = KeyTable::<K, V>::default();
-    let check =
-        Participant::new(0, CheckpointMode::default(), None).rehearsing(Some(Rehearsal::Check));
+    let check = Participant::new(ParticipantSettings {
+        rehearsal: Some(Rehearsal::Check),
+        ..ParticipantSettings::default()
+    });
     StateVisitor::load(&mut job.share_of(&identity)?.unwrap().loaded_by(&check))
         .keyed("last", &mut new)?;
     let restored =

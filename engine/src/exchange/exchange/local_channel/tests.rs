@@ -3,8 +3,8 @@
 use super::*;
 use crate::channel::{AnyBatch, EdgeId, Message, Outbox};
 use crate::checkpoint::{
-    CheckpointId, CheckpointMode, Identity, Notice, Participant, RestoredJob, StateData,
-    TaskStateSnapshot,
+    CheckpointId, CheckpointMode, Identity, Notice, Participant, ParticipantSettings, RestoredJob,
+    StateData, TaskStateSnapshot,
 };
 use crate::clock::Clock;
 use crate::error::catch;
@@ -50,7 +50,11 @@ impl Subtask {
 impl<P: StreamPartitioner<u32>> Subtask<P> {
     fn of(partition: P, producers: u32, consumers: u32, restored: Option<RestoredJob>) -> Self {
         let mode = CheckpointMode::ExactlyOnce;
-        let participant = Participant::new(0, mode, restored.map(Arc::new));
+        let participant = Participant::new(ParticipantSettings {
+            mode,
+            restored: restored.map(Arc::new),
+            ..ParticipantSettings::default()
+        });
         let down = Collected::leaf(participant.clone());
         let placement = EdgeParallelism { me: 0, producers, consumers, max_parallelism: 16 };
         let descriptor = ChannelStateDescriptor {
