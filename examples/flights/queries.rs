@@ -77,7 +77,7 @@ pub fn weather_join(
         .sink("weather-join", FileSink::csv(output));
 }
 
-/// Adds up, and emits when event time comes to its end.
+/// Adds up, and emits when event time ends.
 #[derive(Clone)]
 struct TotalAtEnd;
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! make kafka; .ci/formats registry 8085 &
-//! cargo run --release --features avro,kafka --example format_bench
+//! "$(.ci/example format_bench)"
 //! ```
 
 use clap::Parser;

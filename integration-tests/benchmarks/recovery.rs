@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! tidegate cluster start
-//! cargo run --release --example recovery -- --checkpoint-interval 1000 --checkpoint-dir /tmp/recovery --detach
+//! "$(.ci/example recovery)" --checkpoint-interval 1000 --checkpoint-dir /tmp/recovery --detach
 //! ```
 
 use clap::Parser;

@@ -7,7 +7,7 @@ import uuid
 from engines import files, folder, saved
 from local_cluster import JOBMANAGERS, Cluster
 
-REFUSAL = "takes the role admin"
+REFUSAL = "requires the admin role"
 
 
 def script(path: object) -> str:

@@ -291,7 +291,7 @@ fn peak_of(child: &Child) -> u64 {
 pub fn sql_program() -> Option<PathBuf> {
     let program = command().with_file_name("tidegate-sql");
     if !program.is_file() {
-        crate::this_test::skip("the jobs of SQL", "run `make sql-programs` first");
+        crate::this_test::skip("SQL jobs", "run `make sql-programs` first");
         return None;
     }
     Some(program)

@@ -55,12 +55,12 @@ impl Victim {
         command.spawn().expect("this test can be started again")
     }
 
-    /// Starts the process until it has come to its end, and kills it up to `kills` times before that. Each life takes
-    /// between 50 ms and `longest`. Returns the number of kills.
+    /// Starts the process until it has finished, and kills it up to `kills` times before that. Each
+    /// life takes between 50 ms and `longest`. Returns the number of kills.
     ///
     /// # Panics
     ///
-    /// Panics if the process fails, or doesn't come to its end once it is left alone.
+    /// Panics if the process fails, or doesn't finish once it is left alone.
     pub fn run(&self, kills: u64, longest: Duration, dice: &mut Dice) -> u64 {
         let mut killed = 0;
         for number in 0.. {
@@ -79,7 +79,7 @@ impl Victim {
             }
             process.kill().expect("it runs");
             process.wait().expect("it is this process's child");
-            assert!(!is_last, "seed {}: it does not come to its end", dice.seed);
+            assert!(!is_last, "seed {}: it does not finish", dice.seed);
             killed += 1;
         }
         killed

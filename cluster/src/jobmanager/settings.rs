@@ -36,7 +36,7 @@ pub struct JobManagerSettings {
     pub must_authenticate: bool,
     /// `true` if it accepts new programs even where other machines can send them.
     pub accept_programs: bool,
-    /// `true` if the role `submit` may start new scripts of SQL.
+    /// `true` if the role `submit` may start new SQL scripts.
     pub submit_starts_sql: bool,
     /// The time without a report after which a TaskManager counts as lost.
     pub taskmanager_timeout: Duration,

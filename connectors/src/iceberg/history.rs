@@ -82,7 +82,7 @@ impl History {
     /// Returns a snapshot and its ancestors, as far as they are kept.
     pub fn ancestry(&self, id: Option<i64>) -> impl Iterator<Item = &Snapshot> {
         let first = id.and_then(|id| self.get(id));
-        // Damaged metadata may have a circle.
+        // Damaged metadata may have a cycle.
         std::iter::successors(first, |child| self.get(child.parent_snapshot_id?))
             .take(self.snapshots.len())
     }

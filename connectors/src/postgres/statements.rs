@@ -143,7 +143,7 @@ pub(super) fn delete_and_upsert(target: &Target, columns: &[Column]) -> [String;
 }
 
 /// Selects the last row of each key, because one statement can't change a row twice. The order of keys keeps subtasks from waiting
-/// for each other in a circle.
+/// for each other in a cycle.
 fn last_rows(target: &Target, columns: &[Column]) -> String {
     let keys = key_values(target, columns);
     let numbered = rows(columns, " WITH ORDINALITY");

@@ -11,7 +11,7 @@ use std::sync::Arc;
 /// The views of one job.
 #[derive(Clone, Default)]
 pub struct Views {
-    /// The scripts of SQL that define it, without their secrets.
+    /// The SQL scripts that define it, without their secrets.
     pub scripts: Vec<String>,
     /// The output of `EXPLAIN` for each of them.
     pub explanations: Vec<String>,

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! make kafka
-//! cargo run --release --example kafka_bench              # everything, or some of: source sink pipeline latency
+//! "$(.ci/example kafka_bench)"              # everything, or some of: source sink pipeline latency
 //! ```
 //!
 //! The bare consumer polls one queue with librdkafka's defaults. The source polls one queue per partition, with its own

@@ -1,7 +1,7 @@
 //! The benchmark: ratios to bare loops in the same process, latency and memory, each with its target.
 //!
 //! ```text
-//! cargo run --release --example nexmark -- --bench [--bench-only pairs|scaling|latency|memory|checkpoints|rocksdb|large-state|async|figures|workers] [--bench-seconds 5]
+//! "$(.ci/example nexmark)" --bench [--bench-only pairs|scaling|latency|memory|checkpoints|rocksdb|large-state|async|figures|workers] [--bench-seconds 5]
 //! ```
 //!
 //! Ratios are medians of alternating runs, so they hardly depend on the machine or its load. Latencies do: measure them on

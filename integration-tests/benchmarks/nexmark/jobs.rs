@@ -1,4 +1,4 @@
-//! NEXMark's queries as jobs on the engine, with the answers that `baseline.rs` defines.
+//! NEXMark's queries as jobs on the engine, with the answers that `bare_loops.rs` defines.
 
 mod auctions;
 mod joins;

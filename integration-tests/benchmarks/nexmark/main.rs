@@ -1,8 +1,8 @@
 //! NEXMark's queries, on the engine and as bare loops: compares speed and results.
 //!
 //! ```text
-//! cargo run --release --example nexmark -- --query q5 --events 10_000_000 --parallelism 2 --mode lean
-//! cargo run --release --example nexmark -- --query q5 --events 10_000_000 --mode lean --baseline
+//! "$(.ci/example nexmark)" --query q5 --events 10_000_000 --parallelism 2 --mode lean
+//! "$(.ci/example nexmark)" --query q5 --events 10_000_000 --mode lean --baseline
 //! ```
 //!
 //! Both lines must end in the same digest. `--csv DIR` writes events and results, for others to check. `--bench` compares

@@ -165,7 +165,8 @@ fn parse_seconds(text: &str) -> Result<f64, String> {
 
 macro_rules! queries {
     ($($variant:ident $name:literal,)*) => {
-        /// The queries; `baseline.rs` describes them. q10 and q13 need files and a service beside the stream.
+        /// The queries; `bare_loops.rs` describes them. q10 and q13 need files and a service beside
+        /// the stream.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         #[allow(missing_docs)]
         pub enum Query { $($variant),* }

@@ -3,9 +3,9 @@
 //!
 //! ```text
 //! make kafka
-//! cargo run --release --features avro,kafka --example real_jobs -- fill
-//! cargo run --release --features avro,kafka --example real_jobs -- run --checkpoint-dir state --checkpoint-interval 1000
-//! cargo run --release --features avro,kafka --example real_jobs -- check
+//! "$(.ci/example real_jobs)" fill
+//! "$(.ci/example real_jobs)" run --checkpoint-dir state --checkpoint-interval 1000
+//! "$(.ci/example real_jobs)" check
 //! ```
 
 mod answers;

@@ -1,8 +1,8 @@
 //! Measures keyed state: the overhead of a snapshot while records are processed, the speed of state that is larger
 //! than its memory, the size of checkpoints, and the recovery time of a job.
 //!
-//! `cargo run --release --example state_figures [KEYS [snapshot|spilled|incremental|savepoint|life]]`. The default
-//! is all measurements with 10 million keys.
+//! `"$(.ci/example state_figures)" [KEYS [snapshot|spilled|incremental|savepoint|life]]`. The
+//! default is all measurements with 10 million keys.
 
 mod incremental;
 mod life;

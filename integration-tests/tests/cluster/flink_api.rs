@@ -332,10 +332,10 @@ fn tokens_allow_what_their_role_says_and_nothing_once_they_are_removed() {
     let job = Flights::submit(&cluster, &[]).flows();
     run(&reader, &["list"]).well();
     let refused = run(&reader, &["cancel", &job.id]);
-    assert!(refused.stderr.contains("it takes the role submit"), "{refused:#?}");
+    assert!(refused.stderr.contains("it requires the submit role"), "{refused:#?}");
     run(&submitter, &["cancel", &job.id]).well();
     let refused = run(&submitter, &["token", "list"]);
-    assert!(refused.stderr.contains("it takes the role admin"), "{refused:#?}");
+    assert!(refused.stderr.contains("it requires the admin role"), "{refused:#?}");
     cluster.run(["token", "remove", "read"]).well();
     let refused = run(&reader, &["list"]);
     assert!(refused.stderr.contains("was removed"), "{refused:#?}");

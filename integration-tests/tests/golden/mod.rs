@@ -262,7 +262,7 @@ fn uninterrupted() -> Vec<String> {
     let (out, ledger) = (folder.path().join("out"), Ledger::default());
     fs::create_dir(&out).expect("a folder");
     let job = start(&run(1), folder.path(), &out, &ledger);
-    job.wait().expect("it comes to its end");
+    job.wait().expect("it finishes");
     output(&ledger, &out)
 }
 

@@ -54,7 +54,7 @@ fn vertices_without_an_input_or_an_output_are_told_of() {
 }
 
 #[test]
-fn each_circle_of_edges_is_told_of() {
+fn each_cycle_is_reported() {
     let env = StreamEnv::with_parallelism(1);
     let graph = env.actors();
     let numbers = graph.source("numbers", Generator::new(1, |n: u64| n));
@@ -68,7 +68,7 @@ fn each_circle_of_edges_is_told_of() {
         .edge(&c, &own, Forward)
         .edge(&own, &own, Forward)
         .edge(&own, &sink, Forward);
-    let why = "the edges go in a circle, in which the input would never end; take one of them out";
+    let why = "the edges form a cycle, in which the input would never end; remove one of them";
     assert_eq!(
         problems(&env),
         [format!("'a' -> 'b' -> 'c' -> 'a': {why}"), format!("'own' -> 'own': {why}"),]
@@ -102,7 +102,7 @@ fn branches_that_nobody_takes_are_told_of() {
 }
 
 #[test]
-fn a_uid_that_is_the_name_of_an_operator_without_one_is_told_of() {
+fn a_uid_that_is_the_name_of_an_operator_without_one_is_reported() {
     let env = StreamEnv::with_parallelism(1);
     env.source("numbers", Generator::new(1, |n: u64| n))
         .map(|n| n)
@@ -117,7 +117,7 @@ fn a_uid_that_is_the_name_of_an_operator_without_one_is_told_of() {
 }
 
 #[test]
-fn a_side_output_after_an_exchange_is_told_of() {
+fn a_side_output_after_an_exchange_is_reported() {
     let env = StreamEnv::with_parallelism(2);
     let tag = SideOutput::<u64>::new("late");
     let (main, late) =

@@ -5,7 +5,7 @@
 //! `make chaos-kafka KILLS=100` kills it more often than the tests do; `SEED=n` selects other moments. The process also
 //! dies at each step of a commit and of a takeover.
 //!
-//! The design's kill points, and where each is tested:
+//! The moments of a failure, by the numbers that the tests name, and where each is tested:
 //!
 //! | | what happens | where |
 //! |---|---|---|
@@ -18,14 +18,14 @@
 //! | K6 | after the commit, before that is known | `killed_at_each_step`: `after_commit` |
 //! | K7 | between the commits of a recovery | `killed_at_each_step`: `takeover_fenced` to `between_takeovers` |
 //! | K8 | it recovers later than the transaction timeout | `a_recovery_that_comes_later_..` |
-//! | K9 | the coordinator loads its log | `broker_faults`: `loads_while_a_job_takes_over`; that of a single node never moves |
+//! | K9 | the coordinator loads its log | `broker_faults`: `loads_while_a_job_takes_over`; it moves in `make chaos-brokers` |
 //! | K10 | it restores an older checkpoint | `an_older_checkpoint_is_refused_..` |
 //! | K11 | a zombie still runs | `a_process_that_hangs_..`, `fences::another_job_..` |
 //! | K12 | another parallelism | `killed_at_random_moments`, `killed_at_each_step` |
 //! | K13 | the epochs of a producer end | `fences::a_producer_whose_epochs_end_..` |
 //! | K14 | a checkpoint without output | `sink_plain`: `progress::checkpoints_without_output_..` |
 //! | K15 | a checkpoint is never complete, a later one is | `killed_at_each_step`: `checkpointing::before_publish` |
-//! | K16 | a request arrives late | the simulation beside the sink, `tests/simulation.rs`; a real broker can't be made to do it |
+//! | K16 | a request arrives late | the simulation beside the sink, `tests/simulation.rs`; with real brokers, `make chaos-brokers` |
 
 mod endings;
 mod fences;

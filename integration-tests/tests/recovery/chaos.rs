@@ -221,7 +221,7 @@ impl Victim {
                 ));
                 break;
             }
-            assert!(!last, "{name}: it does not come to its end");
+            assert!(!last, "{name}: it does not finish");
             killed += 1;
             let itself = lived < next.until;
             assert!(!itself || next.point.is_some(), "{name}, life {life}: it died by itself");

@@ -202,8 +202,8 @@ fn assert_clean(folder: &Path, what: &str) {
 /// The most repetitions of a round in which the process, on a busy machine, ended before it reached the point.
 const ROUNDS: u32 = 20;
 
-/// Dies at a point, and again on its way back, and then comes to its end. Whether it died there when it came by for
-/// the `nth` time.
+/// Dies at a point, and again on its way back, and then finishes. Whether it died there when it
+/// came by for the `nth` time.
 fn dies_at(point: &str, nth: u64, spills: bool, expected: &[String]) -> bool {
     let folder = prepared();
     let stops = point.ends_with("_record_stop");

@@ -69,7 +69,7 @@ fn assert_whole(ledger: &Ledger, what: &str) {
     }
 }
 
-/// A job that has read so many events, too slow to come to its end meanwhile.
+/// A job that has read so many events, too slow to finish meanwhile.
 fn under_way(run: Run, events: u64, folder: &Path, ledger: &Ledger) -> RunningJob {
     let run = Run { pace: Some(run.pace.unwrap_or_else(|| Pace::of(RATE))), ..run };
     let job = start(&run, folder, ledger).expect("starts");

@@ -159,10 +159,10 @@ impl<'a> Compiler<'a> {
                 bind(arguments)
             }
             Expr::AggregateFunction(call) => {
-                refuse!(near: call.func.name(), "an aggregate belongs into SELECT or HAVING, and not into another one; use a subquery")
+                refuse!(near: call.func.name(), "an aggregate belongs in SELECT or HAVING, and not inside another one; use a subquery")
             }
             Expr::WindowFunction(_) => {
-                refuse!(near: "OVER", "a function with OVER belongs into SELECT; filter its result in an outer query")
+                refuse!(near: "OVER", "a function with OVER belongs in SELECT; filter its result in an outer query")
             }
             _ => refuse!("this expression is not supported"),
         }

@@ -21,7 +21,7 @@ pub struct Pairing {
 }
 
 impl Pairing {
-    /// Returns the columns of an input row that belong into results.
+    /// Returns the columns of an input row that belong in results.
     pub fn values<'a>(&self, side: Side, row: &'a [Value]) -> &'a [Value] {
         &row[self.keys..][..self.widths[side]]
     }

@@ -322,7 +322,7 @@ fn check_call(name: &str, function: &Function, known: &[String]) -> PlanResult {
     }
     if windows::KINDS.contains(&name) {
         refuse!(
-            "{shown} belongs into FROM or GROUP BY; select window_start or {shown}_START(..) instead"
+            "{shown} belongs in FROM or GROUP BY; select window_start or {shown}_START(..) instead"
         );
     }
     if !is_known && !needs_over {

@@ -32,7 +32,7 @@ pub(crate) fn is_script(job: &Path) -> bool {
     job.extension().is_some_and(|extension| extension == "sql")
 }
 
-/// Returns the command that starts a job, which is a program or a script of SQL.
+/// Returns the command that starts a job, which is a program or a SQL script.
 pub(crate) fn command_for(job: &Path) -> Command {
     if !is_script(job) {
         return Command::new(job);

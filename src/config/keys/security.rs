@@ -8,7 +8,7 @@ pub(super) const KEYS: &[Key] = &[
         "security.sql.role",
         "admin",
         Kind::OneOf(&["admin", "submit"]),
-        "Role that may start a new script of SQL, which can read and write all files of the TaskManagers",
+        "Role that may start a new SQL script, which can read and write all files of the TaskManagers",
     ),
     key(
         "security.ssl.internal.enabled",

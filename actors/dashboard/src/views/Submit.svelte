@@ -78,7 +78,7 @@
 
 <form class="panel" onsubmit={submit}>
   <div class="tools" role="radiogroup" aria-label="Kind of job">
-    <label><input type="radio" name="kind" value="script" bind:group={draft.kind} /> A script of SQL</label>
+    <label><input type="radio" name="kind" value="script" bind:group={draft.kind} /> A SQL script</label>
     <label><input type="radio" name="kind" value="program" bind:group={draft.kind} /> A program</label>
   </div>
 
@@ -114,7 +114,7 @@
   <div class="tools">
     {#if draft.kind === 'script'}<button type="button" disabled={isBusy} onclick={() => act(() => sendScript('check'))}>Check</button>{/if}
     <button class="main" disabled={isBusy}>{isBusy ? 'Working...' : 'Submit'}</button>
-    <span class="soft">New scripts and uploads take the role admin. The role submit can start a stored program.</span>
+    <span class="soft">New scripts and uploads require the admin role. The submit role can start a stored program.</span>
   </div>
 
   {#if problem}<pre role="alert" class="bad">{problem}</pre>{/if}

@@ -53,7 +53,7 @@ impl<'a> Actors<'a> {
 
     /// Follows the obstacles of a subtask to their end.
     fn find_culprit(&self, mut task: u32, mut subtask: u32) -> Option<Culprit> {
-        // Obstacles may lead in a circle, as subtasks of one task wait for each other.
+        // Obstacles may form a cycle, as subtasks of one task wait for each other.
         for _ in 0..=self.by_task.iter().map(Vec::len).sum() {
             match self.get(task, subtask)?.blocked_by? {
                 // Only watermark alignment makes this operator wait.

@@ -288,7 +288,7 @@ fn a_subtask_with_most_of_the_records_is_skew() {
 }
 
 #[test]
-fn a_circle_of_obstacles_ends() {
+fn a_cycle_of_obstacles_ends() {
     let all = [
         waits_for(subtask(0, 0, 0.1, 0.8), to(1)),
         waits_for(subtask(0, 1, 0.1, 0.8), to(0)),

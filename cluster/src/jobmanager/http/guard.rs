@@ -101,7 +101,7 @@ impl Guard {
             }
             CLUSTER => "this needs the certificate of a TaskManager or a JobManager".to_owned(),
             token if token.starts_with("token") => {
-                format!("{name} may not do this: it takes the role {}", needs.role())
+                format!("{name} may not do this: it requires the {} role", needs.role())
             }
             _ => String::new(),
         };

@@ -39,7 +39,7 @@ pub(super) fn may_start_sql(cluster: &Cluster, caller: Permission) -> bool {
 
 pub(super) fn script_refused() -> Failure {
     Failure::Forbidden(
-        "a new script of SQL takes the role admin, as it can read and write the files of TaskManagers; so do other \
+        "a new SQL script requires the admin role, as it can read and write the files of TaskManagers; so do other \
          arguments or variables, another folder, and another job's savepoint. To allow them for the role submit, set security.sql.role: submit"
             .to_owned(),
     )

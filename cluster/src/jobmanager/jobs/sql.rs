@@ -1,4 +1,5 @@
-//! The route that takes a script of SQL. It becomes the first argument of `tidegate-sql`, which is a program like any other.
+//! The route that takes a SQL script. It becomes the first argument of `tidegate-sql`, which is a
+//! program like any other.
 
 use super::logs::Logs;
 use super::orders::{Orders, check_id, find};
@@ -26,7 +27,7 @@ use tidegate_engine::graph::Plan;
 const MAX_SCRIPT_BYTES: usize = 128_000;
 
 pub(crate) const ROUTES: &[Entry] = routes! {
-    /// Checks a script of SQL, submits it, or upgrades a job to it; this takes the role admin unless security.sql.role is submit.
+    /// Checks a SQL script, submits it, or upgrades a job to it; this requires the admin role unless security.sql.role is submit.
     POST(Start) "/tidegate/v1/sql" => run, takes::<SqlRequest>(), answers::<SqlAnswer>(), fails::<SqlError>(422);
 };
 
@@ -38,7 +39,7 @@ struct SqlRequest {
     script: String,
     /// `check` only plans it, `submit` starts it as a job, and `upgrade` hands `job` over to it.
     action: Action,
-    /// For an upgrade: the id or the name of a running job of SQL.
+    /// For an upgrade: the id or the name of a running SQL job.
     job: Option<String>,
     /// The id of the new job or of the handover. A repeated request with it has no second effect.
     #[schemars(pattern("^[0-9a-fA-F]{32}$"))]

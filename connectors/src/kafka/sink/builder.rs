@@ -327,7 +327,8 @@ impl<T: 'static> KafkaSinkBuilder<T> {
         self
     }
 
-    /// Sets the folder for output that does not fit into memory. Its files vanish with the process, and a recovery
+    /// Sets the folder for output that waits for its checkpoint. It is used from 1/256 of
+    /// [`KafkaSinkBuilder::max_epoch_memory`] on. Its files vanish with the process, and a recovery
     /// does not need them. The default is the system's temporary folder, `$TMPDIR` or `/tmp`.
     ///
     /// ```

@@ -87,7 +87,7 @@ impl Connection {
         }
 
         if !open.is_empty() {
-            return Err(redis.outage("its nodes redirect a key in a circle"));
+            return Err(redis.outage("its nodes redirect a key in a cycle"));
         }
         Ok(answers)
     }

@@ -218,7 +218,7 @@ impl GraphBuilder {
                 .map(|vertex| format!("'{}'", self.first_name(&self.vertices[*vertex as usize])))
                 .collect();
             problems.push(format!(
-                "{}: the edges go in a circle, in which the input would never end; take one of them out",
+                "{}: the edges form a cycle, in which the input would never end; remove one of them",
                 names.join(" -> ")
             ));
 

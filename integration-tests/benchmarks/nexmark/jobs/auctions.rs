@@ -69,7 +69,7 @@ impl Open {
     }
 }
 
-/// Emits the winning bid of each auction when event time comes to its end.
+/// Emits the winning bid of each auction when event time ends.
 #[derive(Clone)]
 struct Winners;
 
