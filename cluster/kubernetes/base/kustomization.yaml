@@ -11,7 +11,7 @@ labels:
   - pairs: { app.kubernetes.io/name: tidegate }
     includeTemplates: true
 images:
-  - { name: tidegate, newTag: 0.1.1 }
+  - { name: tidegate, newTag: 0.2.0 }
 # The name gets a hash of the files, so each change starts a rolling update.
 configMapGenerator:
   - name: tidegate-config

@@ -11,7 +11,7 @@ labels:
   - pairs: { app.kubernetes.io/name: tidegate }
     includeTemplates: true
 images:
-  - { name: tidegate, newTag: 0.1.1 }
+  - { name: tidegate, newTag: 0.2.0 }
 configMapGenerator:
   - name: tidegate-config
     behavior: replace
