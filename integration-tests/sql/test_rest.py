@@ -203,8 +203,8 @@ class Rest(unittest.TestCase):
         statuses = [self.cluster.call(f"jobs/{job}/dead-letters/retry", {}, role)[0] for role in ("read", "submit")]
         self.assertEqual(statuses, [403, 409])
 
-    @unittest.skipUnless(shutil.which("jq"), "install jq")
     def test_the_commands_of_the_manual_print_what_it_says(self) -> None:
+        self.assertTrue(shutil.which("jq"), "could not test the commands of the manual: install jq")
         page = (ROOT / "docs/cluster/curl.md").read_text().replace("http://127.0.0.1:8081", JOBMANAGERS[1])
         commands, printed = ("".join(re.findall(f"```{kind}\n(.*?)```", page, re.DOTALL)) for kind in ("sh", "text"))
         place = folder()

@@ -1,4 +1,5 @@
-//! Servers that `make test` provides, and names in variables. Without one, a test is reported as skipped.
+//! Servers that `make test` provides, and names in variables. Without one, a test fails,
+//! or is reported as [skipped](skip).
 
 use crate::this_test::skip;
 

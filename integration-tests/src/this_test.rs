@@ -28,7 +28,27 @@ pub fn child(module: &str, test: &str) -> Command {
     command
 }
 
-/// Reports that this machine can't test something. `make test` lists these lines at its end, and fails for them in CI.
+/// Reports that this machine can't test something. `make test` lists these lines at its end, and
+/// fails for them in CI.
+///
+/// # Panics
+///
+/// Panics with the advice unless the caller of the test reports skips. Cargo would print `ok`.
 pub fn skip(what: &str, advice: &str) {
-    println!("NOT TESTED: {what}; {advice}");
+    report_skip("NOT TESTED", what, advice);
+}
+
+/// Like [`skip`], for something that no script can install. CI doesn't fail for it.
+///
+/// # Panics
+///
+/// Panics as [`skip`] does.
+pub fn skip_optional(what: &str, advice: &str) {
+    report_skip("NOT TESTED (optional)", what, advice);
+}
+
+fn report_skip(mark: &str, what: &str, advice: &str) {
+    let is_allowed = std::env::var_os("TIDEGATE_ALLOW_SKIPS").is_some();
+    assert!(is_allowed, "could not test {what}: {advice}. `make test` starts the servers itself");
+    println!("{mark}: {what}; {advice}");
 }

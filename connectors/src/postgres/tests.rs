@@ -16,14 +16,18 @@ use tidegate_engine::sink::{Sink, SinkWriter};
 /// Longer than anything a test waits for.
 const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Returns the URL of a real server. Without one, says that the test is skipped.
+/// Returns the URL of a real server. Without one, the test fails, unless its caller reports skips.
 pub(super) fn real_server() -> Option<String> {
     let url = std::env::var("TIDEGATE_POSTGRES").unwrap_or_default();
-    if url.is_empty() || url == "none" {
-        println!("NOT TESTED: PostgreSQL; install postgresql, or set TIDEGATE_POSTGRES to a URL");
-        return None;
+    if !url.is_empty() && url != "none" {
+        return Some(url);
     }
-    Some(url)
+
+    let advice = "install postgresql, or set TIDEGATE_POSTGRES to a URL";
+    let may_skip = std::env::var_os("TIDEGATE_ALLOW_SKIPS").is_some();
+    assert!(may_skip, "could not test PostgreSQL: {advice}. `make test` starts the server itself");
+    println!("NOT TESTED: PostgreSQL; {advice}");
+    None
 }
 
 /// Accepts a login, and says nothing after that.

@@ -1,9 +1,10 @@
 //! The main job against answers that a program other than Tidegate has computed, at every
-//! parallelism: the bundled January, and the whole year where it lies beside the checkout.
+//! parallelism: the bundled January, and the whole year if a variable names its folder.
 
 use flate2::read::GzDecoder;
 use integration_tests::processes::{root, run};
 use integration_tests::tables::rows;
+use integration_tests::this_test::skip_optional;
 use std::fs;
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -116,7 +117,11 @@ fn delays_by_visibility_are_those_of_another_program() {
 
 #[test]
 fn the_whole_year_is_answered_where_it_is_there() {
-    let data = root().join("../shared/data");
+    let Some(data) = std::env::var_os("TIDEGATE_FLIGHTS_YEAR").map(PathBuf::from) else {
+        let advice = "set TIDEGATE_FLIGHTS_YEAR to a folder with flights-2013.csv.gz, \
+                      weather-2013.csv and expected/";
+        return skip_optional("a whole year of flights", advice);
+    };
     let year = Data {
         flights: data.join("flights-2013.csv.gz"),
         weather: data.join("weather-2013.csv"),
@@ -124,13 +129,7 @@ fn the_whole_year_is_answered_where_it_is_there() {
         good: 327_346,
         incomplete: 9_430,
     };
-    if !year.flights.is_file() {
-        // No script can install these data, so their absence is not a failure in CI.
-        println!(
-            "NOT TESTED (optional): a whole year of flights; put its files into ../shared/data"
-        );
-        return;
-    }
+
     for query in QUERIES {
         at_every_parallelism(&year, query);
     }

@@ -4,19 +4,16 @@
 //! The process that is killed is this very test, started again. `TIDEGATE_KILLS=50` asks for more kills; `SEED` as in
 //! the chaos test.
 
-#[path = "../../../actors/tests/small_disk/mod.rs"]
-mod small_disk;
-
 use integration_tests::dice::{Dice, number};
 use integration_tests::kafka::Topic;
 use integration_tests::processes::{command, run_command};
+use integration_tests::small_disk::SmallDisk;
 use integration_tests::until;
 use integration_tests::victims::{Victim, recovering};
 use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::mocking::MockCluster;
 use rdkafka::producer::BaseRecord;
 use serde_json::json;
-use small_disk::SmallDisk;
 use std::fs;
 use std::path::Path;
 use std::process::Command;

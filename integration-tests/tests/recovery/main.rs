@@ -6,6 +6,7 @@ mod chaos;
 mod claims;
 mod exports;
 mod failpoints;
+mod full_disks;
 mod growth;
 mod larger_than_memory;
 mod logs;

@@ -1,25 +1,23 @@
-//! The disk of the state's folder is full: a checkpoint is declined with the reason, and the next one succeeds once there
-//! is room. If state can't be written, the job fails and the message says what to do.
+//! A disk is full. A write fails with the reason and leaves no incomplete file, a checkpoint is
+//! declined until there is room, and state that can't be written fails its job with advice.
 //!
-//! The full disk is a real one, as in `checkpoint_storage_full.rs`.
+//! The disks are real: small file systems in memory.
 
-mod small_disk;
-
-use small_disk::SmallDisk;
+use integration_tests::small_disk::SmallDisk;
 use std::path::Path;
-use tidegate_actors::checkpoint_storage::LocalStorage;
-use tidegate_actors::state_backend::StateCoordinator;
-use tidegate_engine::checkpoint::backing_store::BackingStoreFactory;
-use tidegate_engine::checkpoint::incremental::upload_files;
-use tidegate_engine::checkpoint::visitor::SnapshotBuilder;
-use tidegate_engine::checkpoint::{
-    Barrier, CheckpointId, CheckpointedState, OperatorSnapshot, StateVisitor, TaskStateSnapshot,
-    Timing,
+use tidegate::actors::checkpoint_storage::LocalStorage;
+use tidegate::actors::state_backend::StateCoordinator;
+use tidegate::engine::checkpoint::backing_store::BackingStoreFactory;
+use tidegate::engine::checkpoint::incremental::upload_files;
+use tidegate::engine::checkpoint::visitor::SnapshotBuilder;
+use tidegate::engine::checkpoint::{
+    Barrier, CheckpointId, CheckpointStorage, CheckpointedState, OperatorSnapshot, StateVisitor,
+    TaskStateSnapshot, Timing,
 };
-use tidegate_engine::error::Result;
-use tidegate_engine::hash::key_hash;
-use tidegate_engine::state::{BackedTable, RocksDbSettings};
-use tidegate_engine::time::Timestamp;
+use tidegate::engine::error::Result;
+use tidegate::engine::hash::key_hash;
+use tidegate::engine::state::{BackedTable, RocksDbSettings};
+use tidegate::engine::time::Timestamp;
 
 type Table = BackedTable<u64, [u64; 12]>;
 
@@ -118,4 +116,24 @@ fn state_that_can_not_be_written_is_an_error_with_advice() {
     for words in ["can't write", "No space left on device", "--state-dir"] {
         assert!(fault.message().contains(words), "{fault}");
     }
+}
+
+#[test]
+fn a_write_to_a_full_disk_fails_with_the_reason_and_leaves_no_incomplete_file() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let Some(_disk) = SmallDisk::at(folder.path(), c"size=1m") else {
+        return;
+    };
+    let storage = LocalStorage::new(folder.path().join("job"));
+    let block = vec![7; 300 << 10];
+    storage.write("chk-1/a", &[&block]).expect("fits");
+    let error = storage.write("chk-1/b", &[&block, &block, &block]);
+    let text = error.expect_err("does not fit").to_string();
+    assert!(text.contains("No space left on device"), "{text}");
+    assert!(text.contains("job/chk-1/b"), "{text}");
+    assert!(text.contains("make room there"), "{text}");
+    let left = storage.list("").expect("lists");
+    let left: Vec<&str> = left.iter().map(|stored| stored.path.as_str()).collect();
+    assert_eq!(left, ["chk-1/a"], "no incomplete file, no temporary one");
+    storage.write("chk-1/b", &[&block, &block]).expect("fits again");
 }

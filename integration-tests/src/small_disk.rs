@@ -1,5 +1,6 @@
 //! A small disk that tests can fill: a file system in memory.
 
+use crate::this_test::skip;
 use rustix::io::Errno;
 use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 use std::ffi::CStr;
@@ -11,12 +12,12 @@ pub struct SmallDisk(PathBuf);
 impl SmallDisk {
     /// Mounts a disk at a folder. `size` is an option of the file system, such as `size=1m`.
     ///
-    /// Returns `None`, and reports the test as skipped, if this process may not mount one.
+    /// Returns `None`, and [skips](skip) the test, if this process may not mount one.
     pub fn at(folder: &Path, size: &CStr) -> Option<Self> {
         match mount("tmpfs", folder, "tmpfs", MountFlags::empty(), size) {
             Ok(()) => Some(SmallDisk(folder.to_owned())),
             Err(Errno::PERM | Errno::ACCESS) => {
-                println!("NOT TESTED: full disks; run the tests as root, to let them mount one");
+                skip("full disks", "run the tests as root, to let them mount one");
                 None
             }
             Err(error) => panic!("could not mount {}: {error}", folder.display()),
