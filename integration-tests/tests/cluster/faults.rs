@@ -7,6 +7,7 @@ use super::witness::Witness;
 use super::{Flights, pids, taskmanagers, wait};
 use integration_tests::cluster::{Cluster, signal};
 use integration_tests::dice::{Dice, number};
+use integration_tests::limits;
 use integration_tests::network::{ADVICE, Network, is_possible, with_machines};
 use integration_tests::processes::{example, has_ended};
 use integration_tests::this_test::skip;
@@ -63,8 +64,11 @@ fn another_jobmanager_leads_within_a_second_and_records_flow_meanwhile() {
         "failover: {kills} leaders killed; the next acts after {half:.0?} (p99 {most:.0?}); the longest gap in the output is \
          {longest:.0?}, and {usual:.0?} without kills; no attempt began"
     );
-    // A busy machine takes longer. `make failover` sets the limits of a quiet one.
-    let limit = |name: &str, ms| Duration::from_millis(number(name).unwrap_or(ms));
+    // `make failover` sets tighter limits.
+    let limit = |name: &str, default| {
+        let usual = limits::at_most(Duration::from_millis(default));
+        number(name).map_or(usual, Duration::from_millis)
+    };
     assert!(most < limit("TIDEGATE_LEADS_MS", 5_000), "{elections:?}");
     assert!(longest < usual + limit("TIDEGATE_GAP_MS", 1_000), "{gaps_with_kills:?}");
 }

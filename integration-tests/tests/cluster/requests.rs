@@ -4,6 +4,7 @@ use super::{pids, wait};
 use integration_tests::PATIENCE;
 use integration_tests::cluster::Cluster;
 use integration_tests::dice::{Dice, number};
+use integration_tests::limits;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::Value;
 use std::fs;
@@ -134,7 +135,7 @@ fn uploads_that_are_too_large_or_break_off_leave_nothing() {
     for (method, path) in [("PUT", stored.as_str()), ("POST", "/jars/upload")] {
         let began = Instant::now();
         assert_eq!(send(&cluster, method, path, 1 << 40, b"x"), 413, "{path}");
-        assert!(began.elapsed() < Duration::from_secs(5), "it reads nothing");
+        assert!(began.elapsed() < limits::at_most(Duration::from_secs(5)), "it reads nothing");
     }
     assert_eq!(send(&cluster, "HEAD", "/overview", 0, b""), 200);
     assert_eq!(send(&cluster, "PUT", &stored, 1, b"x"), 400, "another content");
@@ -235,5 +236,6 @@ fn two_thousand_slow_clients_hold_up_nobody() {
         "requests: 99 of 100 are answered within {alone:.1?}, and {beside:.1?} beside 2,000 slow clients"
     );
     // A busy machine adds some milliseconds now and then.
-    assert!(beside < 2 * alone + Duration::from_millis(50), "{alone:?}, then {beside:?}");
+    let limit = limits::at_most(2 * alone + Duration::from_millis(50));
+    assert!(beside < limit, "{alone:?}, then {beside:?}");
 }

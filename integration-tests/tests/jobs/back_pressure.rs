@@ -1,6 +1,7 @@
 //! A sink that takes nothing more stops its source after an exact number of records, and memory
 //! stays where it is; a job that is merely busy is never held back.
 
+use integration_tests::limits;
 use integration_tests::until;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
@@ -221,7 +222,10 @@ fn a_held_source_keeps_its_rate_until_memory_is_free_again() {
         until("it is released", || !held());
         [kept, rate()].map(|rate| rate / sustained)
     };
-    let as_wanted = |[kept, free]: &[f64; 2]| (0.5..1.5).contains(kept) && *free > 5.0;
+    let as_wanted = |[kept, free]: &[f64; 2]| match limits::are_checked() {
+        true => (0.5..1.5).contains(kept) && *free > 5.0,
+        false => *kept > 0.0 && free > kept,
+    };
     let (mut tries, mut good) = (Vec::new(), 0);
     while good < 2 && tries.len() < 6 {
         tries.push(kept_and_free());

@@ -4,6 +4,7 @@
 //! `TIDEGATE_SECONDS=60` lets a slow sink write for longer, and holds the reaction times to their limits.
 
 use integration_tests::dice::number;
+use integration_tests::limits;
 use integration_tests::processes::run;
 use integration_tests::until;
 use serde_json::Value;
@@ -192,9 +193,11 @@ fn a_slow_sink_gets_all_that_it_can_take_and_nothing_piles_up() {
         most_bytes / 1024
     );
     assert_eq!((sink.written(), sink.sum.load(SeqCst)), (records, records * (records - 1) / 2));
-    assert!(share >= 0.98, "{share} of what the sink can take");
     assert!(most_waiting < 30_000, "{most_waiting} records on their way");
     assert!(most_bytes < 16 << 20, "{most_bytes} bytes more");
+    if limits::are_checked() {
+        assert!(share >= 0.98, "{share} of what the sink can take");
+    }
 }
 
 #[test]
@@ -216,6 +219,8 @@ fn a_sink_that_recovers_soon_has_its_full_rate_again() {
         sink.is_open.store(true, SeqCst);
         let opened = Instant::now();
         let (mut from, mut before) = (opened, sink.written());
+        // A busy machine may never reach the full rate, but the sink must get records again.
+        let wanted = if limits::are_checked() { 0.95 * RATE } else { 1.0 };
         until("it has its full rate", || {
             let took = from.elapsed();
             if took < WINDOW {
@@ -225,13 +230,13 @@ fn a_sink_that_recovers_soon_has_its_full_rate_again() {
             let rate =
                 (written - std::mem::replace(&mut before, written)) as f64 / took.as_secs_f64();
             from = Instant::now();
-            rate >= 0.95 * RATE
+            rate >= wanted
         });
         slowest = slowest.max(opened.elapsed());
     }
     job.cancel();
     println!("full rate after {slowest:?} at the latest");
-    assert!(slowest < Duration::from_secs(1), "{slowest:?}");
+    assert!(slowest < limits::at_most(Duration::from_secs(1)), "{slowest:?}");
 }
 
 #[test]
@@ -285,7 +290,7 @@ fn a_source_stops_within_milliseconds_after_the_first_refused_credit() {
 #[test]
 fn stages_keep_their_latencies_at_the_rates_that_they_are_made_for() {
     for (rate, stage, most_ms) in
-        [(1_000.0, "gateway", 10.0), (2_000.0, "key_gen", 5.0), (1_500.0, "ingress", 20.0)]
+        [(1_000.0, "gateway", 10), (2_000.0, "key_gen", 5), (1_500.0, "ingress", 20)]
     {
         let sink = Steady::new(1e9);
         let job = start(stage, Generator::unbounded(|n| n).per_second(rate), &sink);
@@ -305,7 +310,8 @@ fn stages_keep_their_latencies_at_the_rates_that_they_are_made_for() {
         job.cancel();
         seen.sort_by(f64::total_cmp);
         println!("{stage} at {rate} records per second: {:.1} ms", seen[25]);
-        assert!(seen[25] < most_ms, "{stage}: {seen:?}");
+        let limit = limits::at_most(Duration::from_millis(most_ms));
+        assert!(seen[25] < limit.as_millis() as f64, "{stage}: {seen:?}");
     }
 }
 

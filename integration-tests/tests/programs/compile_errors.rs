@@ -1,7 +1,7 @@
 //! First errors of the compiler for somebody who has made one of the usual mistakes: each has to tell what to do.
 //!
-//! Each file in `compile_errors/` begins with a part of that line. They are checked as programs of a package that has
-//! only the engine and the connectors without their features, so that no C++ is compiled for them.
+//! Each file in `compile_errors/` begins with a part of that line. They are programs of a package
+//! with the dependencies of a new crate, so they use the libraries that the tutorial has built.
 
 use integration_tests::processes::root;
 use serde_json::Value;
@@ -27,8 +27,10 @@ fn manifest(root: &str, cases: &[String]) -> String {
     let programs: String = programs.collect();
     format!(
         "[package]\nname = \"compile-errors\"\nedition = \"2024\"\n\n[workspace]\n\n[dependencies]\n\
+         tidegate = {{ path = \"{root}\" }}\n\
          tidegate-engine = {{ path = \"{root}/engine\" }}\n\
-         tidegate-connectors = {{ path = \"{root}/connectors\", default-features = false }}\n\
+         tidegate-connectors = {{ path = \"{root}/connectors\" }}\n\
+         jiff = {{ version = \"1\", features = [\"serde\"] }}\n\
          serde = {{ version = \"1\", features = [\"derive\"] }}\n\n{programs}"
     )
 }
@@ -63,8 +65,11 @@ fn the_first_line_says_what_to_do() {
     fs::copy(root.join("Cargo.lock"), folder.path().join("Cargo.lock")).expect("there is room");
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let output = Command::new(cargo)
-        .args(["check", "--keep-going", "--message-format", "json"])
+        // `cargo check` would check all libraries once more. No case gets as far as code
+        // generation.
+        .args(["build", "--keep-going", "--message-format", "json"])
         .env("CARGO_TARGET_DIR", target())
+        .env_remove("CARGO_INCREMENTAL")
         .current_dir(folder.path())
         .output()
         .expect("cargo can be started");
