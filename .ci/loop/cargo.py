@@ -13,7 +13,7 @@ from report import SKIP, Step, StepFailed
 from selection import Selection
 
 # The package engine-docs is a second copy of the engine, for the examples in its documentation.
-# Only `make test-slow` compiles DataFusion.
+# Only the slow steps compile DataFusion.
 LEFT_OUT = ["engine-docs", "tidegate-sql"]
 WORKSPACE = ["--workspace", *(f"--exclude={name}" for name in LEFT_OUT)]
 
@@ -61,6 +61,11 @@ def only(names: Sequence[str]) -> list[str]:
 def build(targets: Sequence[str]) -> None:
     if subprocess.run(["cargo", "build", "--profile", "ci", *targets], check=False).returncode != 0:
         raise StepFailed("could not compile; the errors are above")
+
+
+def build_tests(targets: Sequence[str]) -> None:
+    if subprocess.run(["cargo", "test", "--no-run", "--profile", "ci", *targets], check=False).returncode != 0:
+        raise StepFailed("could not compile the tests; the errors are above")
 
 
 def run_tests(

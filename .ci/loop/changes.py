@@ -7,9 +7,15 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from cargo import output
-from parts import BY_NAME, SLOW, Part
+from parts import Part
 from report import StepFailed
 from selection import Tests, integration
+
+# CI regards the changes of so many commits as new.
+NEWEST_COMMITS = 30
+
+# Makes git list only the changes that add or remove a line of a doc comment.
+DOC_COMMENTS = "-G^ *//[/!]"
 
 PACKAGES = {
     "engine": "tidegate-engine",
@@ -53,11 +59,11 @@ class Changes:
             tests["whole jobs that start no `tidegate` command"] = tests_without_command()
         return tests
 
-    def slow_parts(self) -> list[Part]:
-        parts = [part for part in SLOW if part.paths and any(re.search(part.paths, path) for path in self.paths)]
-        if self.has_doc_comments or any(path.endswith(".md") for path in self.paths):
-            parts += [BY_NAME["docs"], BY_NAME["doc-examples"]]
-        return parts
+    def concern(self, part: Part) -> bool:
+        """Returns True if the changes may break a slow part."""
+        if self.has_doc_comments and part.name.startswith("doc"):
+            return True
+        return part.paths is not None and any(re.search(part.paths, path) for path in self.paths)
 
 
 def tests_without_command() -> list[Tests]:
@@ -84,9 +90,20 @@ def find_changes() -> Changes:
     base = merge_base()
     tracked = output("git", "diff", "--name-only", "--no-renames", base).splitlines()
     untracked = output("git", "ls-files", "--others", "--exclude-standard").splitlines()
-    documented = output("git", "diff", "--name-only", "-G^ *//[/!]", base, "--", "*.rs")
+    documented = output("git", "diff", "--name-only", DOC_COMMENTS, base, "--", "*.rs")
     print(f"paths that have changed since {base[:8]}: {len(tracked) + len(untracked)}")
 
     # Each new source file opens with a doc comment.
     has_doc_comments = bool(documented) or any(path.endswith(".rs") for path in untracked)
     return Changes(tracked + untracked, has_doc_comments)
+
+
+def newest_commits(revision: str) -> dict[str, Changes]:
+    """Returns the changes of the commits up to a revision by their hashes, newest first."""
+    log = ["git", "log", "--format=%x00%H", "--name-only", "--no-renames", "--no-merges"]
+    printed = output(*log, f"--max-count={NEWEST_COMMITS}", revision, "--")
+    entries = [list(filter(None, entry.splitlines())) for entry in printed.split("\0")[1:]]
+
+    hashes = [entry[0] for entry in entries]
+    documented = output("git", "log", "--no-walk", "--format=%H", DOC_COMMENTS, *hashes, "--", "*.rs").split()
+    return {commit: Changes(paths, commit in documented) for commit, *paths in entries}

@@ -53,6 +53,8 @@ class Machine:
 
         seed = os.environ.get("SEED") or DEFAULT_SEED
         self.environment = {"TIDEGATE_CHAOS_SEED": seed, "PROPTEST_RNG_SEED": seed, **os.environ, "TMPDIR": folder}
+        # Without this, a test fails if it lacks a server. The report lists each skip.
+        self.environment["TIDEGATE_ALLOW_SKIPS"] = "1"
         self.has_nextest = self.install_nextest()
 
     def wait_for_other_runs(self) -> None:

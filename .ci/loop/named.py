@@ -39,10 +39,15 @@ def may_contain(file: Path, text: str) -> bool:
     return bool(names) and all(part in words for part in text.split("::"))
 
 
-def find_programs(text: str) -> list[Program]:
-    return [
-        Program(package["name"], target["kind"][0], target["name"])
+def all_programs() -> dict[Program, Path]:
+    """Returns each test program of the workspace, with its root."""
+    return {
+        Program(package["name"], target["kind"][0], target["name"]): Path(target["src_path"])
         for package in packages()
         for target in package["targets"]
-        if target["test"] and any(may_contain(file, text) for file in sources(Path(target["src_path"])))
-    ]
+        if target["test"]
+    }
+
+
+def find_programs(text: str) -> list[Program]:
+    return [program for program, root in all_programs().items() if any(may_contain(file, text) for file in sources(root))]

@@ -1,4 +1,4 @@
-"""Declares each part of CI once: its tests, its servers, and the paths for which `make test CHANGED=1` adds it.
+"""Declares each part of CI once: its tests, its servers, its time, and the paths whose changes concern it.
 
 A part with tests is a suite; any other is a target of the Makefile. A test belongs to the last suite that matches it, so
 none is left out or runs twice.
@@ -9,7 +9,8 @@ from dataclasses import dataclass
 from enum import Enum
 from fnmatch import fnmatchcase
 
-from selection import Selection, Tests, integration
+import groups
+from selection import Difference, Selection, Tests, integration
 
 
 class Stage(Enum):
@@ -20,248 +21,218 @@ class Stage(Enum):
     COMPILERS = "parts that take what the checks leave of the processor"
     EXAMPLES = "parts that do so too, while cargo's lock is with the compilers"
     SYSTEMS = "suites that share one run of nextest"
-    ALONE = "suites that nothing may disturb, one after the other"
-    LONG = "suites that only `make test-long` runs, one after the other"
+    ALONE = "parts that nothing may disturb, one after the other"
 
 
 LANES = [Stage.CHECKS, Stage.COMPILERS, Stage.EXAMPLES]
 
 
 @dataclass(frozen=True)
+class Build:
+    """A target of the Makefile that builds programs for several parts."""
+
+    name: str
+    seconds: int
+
+
+# The released programs come first, because their build removes today's from the shared folder.
+RELEASED_PROGRAMS = Build("released-programs", 400)
+SQL_PROGRAMS = Build("sql-programs", 200)
+BUILDS = [RELEASED_PROGRAMS, SQL_PROGRAMS]
+
+
+@dataclass(frozen=True)
 class Part:
     name: str
     stage: Stage
+    # The time that `make test SUITE=name` prints after `make test` and its builds, on the machine of REFERENCE_SECONDS.
+    seconds: int = 0
     tests: Sequence[Tests] = ()
     servers: Sequence[str] = ()
+    builds: Sequence[Build] = ()
     paths: str | None = None
+    # CI runs it after any change, whatever time is left.
+    is_required: bool = False
+    # `make test-slow` leaves it to `make test-long` and to CI.
+    is_long: bool = False
     # Replaces the number in .config/nextest.toml.
     threads: int | None = None
 
+    def needs_history(self) -> bool:
+        return self.name.startswith("released-") or RELEASED_PROGRAMS in self.builds
 
-# Tests that wait for a timeout of the product, and allow it little more. They need no core of their own.
-TIMEOUTS = [
-    *integration(
-        "cluster",
-        "commands::a_command_gives_up_soon",
-        "containers::a_taskmanager_that_has_to_stop",
-        "containers::an_idle_taskmanager_stops",
-        "links::a_leader_that_is_cut_off",
-        "links::taskmanagers_that_lose",
-        "membership::a_jobmanager_that_waits_as_process_1",
-        "membership::a_jobmanager_whose_url_is_not_among",
-        "membership::a_removed_jobmanager_stays",
-        "security::a_cluster_with_certificates_runs_jobs",
-        "user_code::a_job_that_fails_again_and_again",
-    ),
-    *integration("kafka", "source::trouble::what_can_not_be_read"),
-    *integration(
-        "recovery",
-        "attempt_log::",
-        "unaligned::a_sink_that_takes_nothing",
-        "workers::a_master_that_was_stopped",
-        "workers::a_worker_that_hangs",
-    ),
-]
 
-# Tests with a limit on latency, rate or memory that a busy machine would exceed.
-TIMING = [
-    *integration(
-        "cluster",
-        # The autoscaler leaves a job alone that doesn't get the processor.
-        "autoscaler::a_job_grows",
-        "backlog::",
-        "faults::another_jobmanager_leads_within",
-        "requests::malformed_requests",
-        "requests::two_thousand_slow_clients",
-        "requests::uploads_that_are_too_large",
-    ),
-    *integration("dashboard", "large::", "pictures::"),
-    *integration(
-        "jobs",
-        "back_pressure::a_busy_job_is_not_held",
-        "back_pressure::a_held_source_keeps_its_rate",
-        "lifecycle::a_loop_",
-        "lifecycle::cancelling_",
-        "pipeline::a_sink_that_recovers",
-        "pipeline::a_slow_sink",
-        "pipeline::a_source_stops_within",
-        "pipeline::stages_keep_their_latencies",
-        "placement::without_a_flush_interval",
-    ),
-    *integration("recovery", "workers::a_sink_that_stops", "workers::memory::workers_stay_within"),
-    *integration("savepoints", "large::a_load_that_advances"),
-]
-
-# CI has no time for these. Each comment names the shorter form that it runs instead.
-LONG = [
-    Tests("tidegate-actors", "*::division::a_growing_state_is_divided*"),  # The other divisions.
-    *integration("changes", "kills::a_cluster_rescales"),  # Kills and rescales without a cluster.
-    *integration(
-        "cluster",
-        "handovers::a_job_with_state_in_rocksdb_is_rescaled",  # The same in memory, and an aborted one in RocksDB.
-        "handovers::connectors::a_file_is_read_once",  # The handovers with Kafka and PostgreSQL.
-        "handovers::operators::in_",  # The handovers of one operator, and the savepoints of all.
-        "life::a_job_has_one_line_of_descent_when_each",  # Fifteen fixed steps, and a repeated submission.
-        "life::random_steps",  # Fifteen fixed steps.
-        "links::terms_do_not_grow",  # The simulation of Raft, and single cuts.
-        "regions::copies::a_copy_resumes_when_its_relay",  # The death of its copier or its master.
-        "regions::copies::copies_keep_up",  # The copies of one job.
-        "regions::links::no_job_moves",  # The simulation of regions, and a region that is cut off.
-        "regions::links::the_leader_stays",  # The simulation of Raft, and a slow copy.
-        "regions::losses::jobs_that_cannot_move",  # The state machine, in regions/tests/moving.rs.
-        "regions::losses::records_flow_elsewhere",  # The losses under a protected job, and behind a load balancer.
-        "regions::protection::a_job_resumes_from_the_copy_of",  # The copies of logs between folders.
-        "regions::protection::an_unprotected_job_repeats",  # The state machine, in regions/tests/protecting.rs.
-        "regions::returns::no_job_notices_an_upgrade",  # The upgrade of JobManagers without regions.
-    ),
-    *integration("connectors", "s3::a_job_resumes_from_logs"),  # The model of logs, in a storage without appends.
-    *integration("jobs", "joins::flights_meet_the_weather_of_their_hour"),  # The other joins, and random jobs.
-    *integration(
-        "kafka",
-        "sink::fences::a_producer_whose_epochs_end",  # The other fences.
-        "sink_plain::rights::",  # TLS and SASL with a client that may not write.
-    ),
-    *integration(
-        "lakes",
-        "foreign_values::random_tables",  # The fixed tables of other writers.
-        "kills::a_cluster_rescales",  # Kills and rescales without a cluster.
-        "kills::random_kills_of_local_parquet",  # The same in a bucket, and a death at each step.
-        "mirrors::a_rollback_behind",  # A rollback before a restore.
-        "tables::a_table_from_version_1",  # Each format version alone.
-        "upserts::random_changes",  # The random events of a mirror, and a rewrite between scan and commit.
-    ),
-    *integration("nexmark_parts", "bare_loops::two_threads::tests::two_threads_answer"),  # The loops of one thread.
-    *integration("programs", "flights::the_whole_year"),  # January.
-    *integration("programs", "nexmark::full_events"),  # The same queries with lean events.
-    *integration("programs", "tutorial::each_step"),  # A new crate, and the examples of the manual.
-    *integration(
-        "recovery",
-        "growth::a_job_keeps_its_key_groups",  # The property test of saved key groups, and the golden savepoints.
-        "larger_than_memory::session_windows",  # Windows with triggers.
-        "workers::memory::channels_with_one_segment",  # The other kills of workers, and their memory limit.
-        "workers::nexmark_gives",  # The other jobs with workers, and NEXMark in one process.
-    ),
-    *integration("savepoints", "golden::tools::each_state_of_an_older_checkpoint_in_rocksdb"),  # Savepoints, and logs.
-    *integration(
-        "suite",
-        "kafka::sink::mistakes",  # The logins and topics in tests/kafka.
-        "kafka::source::mistakes",
-        "lakes::bucket::",  # The same cases for Iceberg, and the kills in tests/lakes.
-        "lakes::upserts::",
-    ),
-]
-
-LONG_TIMING = [Tests("integration-tests::suite", "*::silence")]  # The timeout of the kit, and each connector's outage.
-LONG_TIMING += integration(
-    "cluster",
-    "api_speed::",  # The answers, without their times.
-    "autoscaler::a_dry_run",  # The simulation of the autoscaler.
-    "autoscaler::topics::",  # A job that grows with a generator.
-    "state_speed::",  # Jobs on several TaskManagers, without a rate to reach.
-)
-
-NEW_CRATES = [
-    *integration("programs", "compile_errors::", "rocksdb_command::"),
-    Tests("tidegate::front_door", "new_project::a_new_crate_prints*"),
-]
+# The time of the suites of `make test`, without their build, on the two AMD EPYC cores that gave the times below.
+REFERENCE_SECONDS = 700
 
 PACKAGING = r"Cargo\.(toml|lock)$|new_project|/tidegate/new|^\.ci/release/"
 PACE = r"^actors/src/pressure|^engine/src/exchange|^integration-tests/tests/(cluster|dashboard|jobs|kafka|recovery)/"
+SQL = r"(^|/)sql[/.]|^(engine|connectors)/|/openapi"
+REST = r"^cluster/src/jobmanager|^actors/src/(http|cluster_client)|^\.ci/(released|promise)"
+REGIONS = r"^cluster/src/(regions|registry/p|copier|raft|jobmanager/(.*region|relay))|^integration-tests/.*/(regions|wan|tunnels)"
+LAKES = r"^connectors/(object-storage|src/(kit|format/columns|files|iceberg|postgres))|lake"
+CONNECTORS = r"^connectors/|^src/testing/connectors|/suite/"
+STATE = r"^engine/src/(checkpoint|state)|^actors/src/(checkpoint|state_backend)|/(golden|recovery|savepoints)/"
+HANDOVERS = r"handover|^cluster/src/(registry|jobmanager/scheduler)|^actors/src/(execution|remote)|/life"
 
-PARTS = [
-    Part("unit", Stage.QUICK, [Tests("*")], ["postgres"]),
-    Part("jobs", Stage.QUICK, [*integration("*"), Tests("tidegate::front_door")], ["postgres", "s3"]),
-    Part("kafka", Stage.QUICK, integration("kafka"), ["kafka"]),
-    Part("clusters", Stage.QUICK, integration("cluster"), ["kafka", "postgres"]),
-    Part("test-sql", Stage.CHECKS, servers=["kafka", "postgres"], paths=r"(^|/)sql[/.]|^(engine|connectors)/|/openapi"),
-    Part("platforms", Stage.CHECKS, paths=r"orchestrator/|jobmanager/pool|kubernetes|/docker\.rs|^\.ci/platforms"),
-    Part("format", Stage.COMPILERS),
-    Part("scripts", Stage.COMPILERS, paths=r"\.py$|^\.ci/scripts|^\.config/"),
-    Part("deny", Stage.COMPILERS, paths=PACKAGING + "|deny"),
-    Part("page", Stage.COMPILERS, paths=r"^actors/(dashboard|src/http)|^\.ci/page"),
-    Part("alerts", Stage.COMPILERS, paths="alerts"),
-    Part("clippy", Stage.COMPILERS),
-    Part("package", Stage.COMPILERS, paths=PACKAGING + r"|^\.ci/package"),
-    Part("docs", Stage.COMPILERS),
-    Part("semver", Stage.COMPILERS, paths=r"^\.ci/semver"),
-    Part("doc-examples", Stage.EXAMPLES),
-    Part("dist-check", Stage.EXAMPLES, paths=PACKAGING),
+QUICK = [
+    Part("unit", Stage.QUICK, tests=[Tests("*")], servers=["postgres"]),
+    Part("jobs", Stage.QUICK, tests=[*integration("*"), Tests("tidegate::front_door")], servers=["postgres", "s3"]),
+    Part("kafka", Stage.QUICK, tests=integration("kafka"), servers=["kafka"]),
+    Part("clusters", Stage.QUICK, tests=integration("cluster"), servers=["kafka", "postgres"]),
+]
+
+CHECKS = [
+    Part("test-sql", Stage.CHECKS, 400, servers=["kafka", "postgres"], builds=[SQL_PROGRAMS], paths=SQL),
     Part(
-        "regions",
-        Stage.SYSTEMS,
-        integration("cluster", "regions::"),
-        ["kafka", "postgres"],
-        paths="^cluster/src/(regions|registry/p|copier|raft|jobmanager/(.*region|relay))|^integration-tests/.*/(regions|wan|tunnels)",
+        "released-sql",
+        Stage.CHECKS,
+        400,
+        servers=["kafka", "postgres"],
+        builds=[SQL_PROGRAMS],
+        paths=f"{SQL}|{REST}",
+        is_long=True,
     ),
-    Part("browser", Stage.SYSTEMS, integration("dashboard"), paths="^actors/src/http|/dashboard/"),
+    Part("released-rest", Stage.CHECKS, 120, builds=[RELEASED_PROGRAMS], paths=REST, is_long=True),
+    Part("upgrade-test", Stage.CHECKS, 120, builds=[RELEASED_PROGRAMS], paths=f"{HANDOVERS}|{STATE}", is_long=True),
+    Part(
+        "platforms",
+        Stage.CHECKS,
+        300,
+        builds=[SQL_PROGRAMS],
+        paths=r"orchestrator/|jobmanager/pool|kubernetes|/docker\.rs|^\.ci/platforms",
+    ),
+    Part("format", Stage.COMPILERS, 10, is_required=True),
+    Part("scripts", Stage.COMPILERS, 20, paths=r"\.py$|^\.ci/scripts|^\.config/", is_required=True),
+    Part("deny", Stage.COMPILERS, 10, paths=PACKAGING + "|deny", is_required=True),
+    Part("page", Stage.COMPILERS, 30, paths=r"^actors/(dashboard|src/http)|^\.ci/page", is_required=True),
+    Part("alerts", Stage.COMPILERS, 20, paths="alerts"),
+    Part("clippy", Stage.COMPILERS, 240, is_required=True),
+    Part("package", Stage.COMPILERS, 90, paths=PACKAGING + r"|^\.ci/package", is_long=True),
+    Part("docs", Stage.COMPILERS, 90, paths=r"\.md$"),
+    Part("semver", Stage.COMPILERS, 300, paths=r"^\.ci/semver|/golden/api/", is_required=True),
+    Part("features", Stage.COMPILERS, 600, paths=r"Cargo\.toml$|/lib\.rs$|^\.ci/features", is_long=True),
+    Part("doc-examples-crates", Stage.EXAMPLES, 120, builds=[SQL_PROGRAMS], paths=r"\.md$"),
+    Part("doc-examples-engine", Stage.EXAMPLES, 180, paths=r"^engine/src/(api|window|state|lib)", is_long=True),
+    Part("dist-check", Stage.EXAMPLES, 30, builds=[SQL_PROGRAMS], paths=PACKAGING),
+    Part("cargo-test", Stage.ALONE, 450, paths=r"Cargo\.toml$|^\.cargo/|^examples/|/front_door/", is_long=True),
+]
+
+SYSTEMS = [
+    Part("regions", Stage.SYSTEMS, 180, integration("cluster", "regions::"), ["kafka", "postgres"], paths=REGIONS),
+    Part("browser", Stage.SYSTEMS, 180, integration("dashboard"), [], [SQL_PROGRAMS], "^actors/src/http|/dashboard/"),
     Part(
         "broker-faults",
         Stage.SYSTEMS,
+        180,
         integration("kafka", "broker_faults::", "tokens::"),
-        ["kafka"],
+        servers=["kafka"],
         paths="^connectors/src/kafka/sink|/kafka/(broker_faults|tokens|topics|worker)",
     ),
     Part(
         "registry",
         Stage.SYSTEMS,
+        120,
         integration("kafka", "formats::"),
-        ["kafka", "registry"],
+        servers=["kafka", "registry"],
         paths="^connectors/src/(format|mapping)|/formats",
     ),
     Part(
         "lakes",
         Stage.SYSTEMS,
+        240,
         integration("lakes"),
-        ["kafka", "lake", "postgres", "postgres-18"],
-        paths="^connectors/(object-storage|src/(kit|format/columns|files|iceberg|postgres))|lake",
+        servers=["kafka", "lake", "postgres", "postgres-18"],
+        builds=[SQL_PROGRAMS],
+        paths=LAKES,
     ),
-    Part(
-        "connector-suite",
-        Stage.SYSTEMS,
-        integration("suite"),
-        ["kafka", "lake", "postgres"],
-        paths="^connectors/|^src/testing/connectors|/suite/",
-    ),
+    Part("connector-suite", Stage.SYSTEMS, 180, integration("suite"), ["kafka", "lake", "postgres"], paths=CONNECTORS),
     Part(
         "changes",
         Stage.SYSTEMS,
+        180,
         integration("changes"),
-        ["kafka", "registry", "postgres", "postgres-18", "debezium"],
+        servers=["kafka", "registry", "postgres", "postgres-18", "debezium"],
         paths="^connectors/src/(kit|postgres|mapping|format|kafka/source)|/changes/|debezium|shop",
     ),
     Part(
         "azure",
         Stage.SYSTEMS,
+        60,
         integration("connectors", "clouds::azure"),
-        ["azure"],
+        servers=["azure"],
         paths="object-storage|/checkpoint_storage/(bucket|object)|/clouds",
     ),
+    Part("load", Stage.SYSTEMS, 60, groups.LOAD, paths=PACE),
     Part(
-        "new-crates",
-        Stage.ALONE,
-        NEW_CRATES,
-        paths=PACKAGING + "|compile_errors|rocksdb_command|/tidegate/rocksdb",
+        "backlog",
+        Stage.SYSTEMS,
+        60,
+        integration("cluster", "backlog::"),
+        servers=["kafka", "postgres"],
+        paths="^connectors/src/(kafka|postgres)|memory|backlog",
     ),
-    Part("timeouts", Stage.ALONE, TIMEOUTS, ["kafka"], paths=PACE, threads=3),
-    Part("timing", Stage.ALONE, TIMING, ["kafka", "postgres"], paths=PACE, threads=1),
-    Part("long", Stage.LONG, LONG, ["kafka", "lake", "postgres", "s3"]),
-    Part("long-timing", Stage.LONG, LONG_TIMING, ["kafka", "lake", "postgres"], threads=1),
 ]
 
+ALONE = [
+    Part("new-crates", Stage.ALONE, 150, groups.NEW_CRATES, paths=PACKAGING + "|compile_errors|rocksdb_command|/tidegate/rocksdb|tutorial", is_required=True),
+    Part("timeouts", Stage.ALONE, 120, groups.TIMEOUTS, ["kafka"], paths=PACE, threads=3),
+    Part("timing", Stage.ALONE, 120, groups.TIMING, builds=[SQL_PROGRAMS], paths=PACE, threads=1),
+]
+
+ALL_SERVERS = ["kafka", "lake", "postgres"]
+
+LONG = [
+    Part("long-handovers", Stage.SYSTEMS, 180, groups.LONG_HANDOVERS, ["kafka", "postgres"], paths=HANDOVERS, is_long=True),
+    Part("long-regions", Stage.SYSTEMS, 180, groups.LONG_REGIONS, ["kafka", "postgres"], paths=REGIONS, is_long=True),
+    Part("long-state", Stage.SYSTEMS, 120, groups.LONG_STATE, ["s3"], paths=STATE, is_long=True),
+    Part(
+        "long-jobs",
+        Stage.SYSTEMS,
+        120,
+        groups.LONG_JOBS,
+        paths="^engine/src/(exchange|operators|window)|^actors/src/remote|nexmark|flights",
+        is_long=True,
+    ),
+    Part("long-kafka", Stage.SYSTEMS, 120, groups.LONG_KAFKA, ["kafka"], paths="kafka", is_long=True),
+    Part("long-lakes", Stage.SYSTEMS, 180, groups.LONG_LAKES, ALL_SERVERS, [SQL_PROGRAMS], LAKES, is_long=True),
+    Part("benchmarks", Stage.SYSTEMS, 120, [Tests("benchmarks::*")], paths="/benchmarks/nexmark/", is_long=True),
+    Part("long-silence", Stage.ALONE, 180, groups.LONG_SILENCE, ALL_SERVERS, paths=CONNECTORS, is_long=True, threads=1),
+    Part(
+        "long-timing",
+        Stage.ALONE,
+        180,
+        groups.LONG_TIMING,
+        servers=["kafka"],
+        paths=f"{REST}|autoscal|state_backend|_speed",
+        is_long=True,
+        threads=1,
+    ),
+]
+
+PARTS = [*QUICK, *CHECKS, *SYSTEMS, *ALONE, *LONG]
 BY_NAME = {part.name: part for part in PARTS}
 SUITES = [part for part in PARTS if part.tests]
-QUICK = [part for part in PARTS if part.stage == Stage.QUICK]
-SLOW = [part for part in PARTS if part.stage not in (Stage.QUICK, Stage.LONG)]
+SLOW = [part for part in PARTS if part not in QUICK]
 
-# It checks all crates a second time, so it runs only in `make test-long`, and with CHANGED=1 after an edit of a manifest.
-PACKAGE = BY_NAME["package"]
+
+def named(name: str) -> list[Part]:
+    """Returns the part with a name, or else all that begin with this word, such as `long`."""
+    if name in BY_NAME:
+        return [BY_NAME[name]]
+    return [part for part in PARTS if part.name.startswith(f"{name}-")]
 
 
 def select(suites: Sequence[Part], left_out: Iterable[Tests] = ()) -> Selection:
-    """Returns the tests of some suites of one stage, whose patterns must not overlap."""
-    later = SUITES[SUITES.index(suites[-1]) + 1 :]
-    included = [tests for suite in suites for tests in suite.tests]
-    return Selection(included, [*(tests for suite in later for tests in suite.tests), *left_out])
+    """Returns the tests of some suites."""
+
+    def term(suite: Part) -> Difference:
+        later = [tests for other in SUITES[SUITES.index(suite) + 1 :] for tests in other.tests]
+        # Patterns for other programs would only make the command line too long.
+        overlapping = [tests for tests in (*later, *left_out) if any(map(tests.shares_programs, suite.tests))]
+        return Difference(list(suite.tests), overlapping)
+
+    return Selection([term(suite) for suite in suites])
 
 
 def servers_of(program: str) -> list[str]:
@@ -269,7 +240,7 @@ def servers_of(program: str) -> list[str]:
     servers: list[str] = []
 
     # A test that runs alone or long needs no other servers than those beside it in its program.
-    for suite in reversed([suite for suite in SUITES if suite.stage not in (Stage.ALONE, Stage.LONG)]):
+    for suite in reversed([suite for suite in SUITES if suite.stage != Stage.ALONE and not suite.is_long]):
         names = [tests.name for tests in suite.tests if fnmatchcase(program, tests.program)]
         if names:
             servers += suite.servers

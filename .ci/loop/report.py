@@ -70,7 +70,7 @@ class Step:
         processor = minutes(self.processor_seconds) if self.processor_seconds else ""
         counts = f"{self.passed:8}{self.failed:8}" if self.passed or self.failed else ""
         verdict = "FAILED" if any(step.errors for step in (self, *self.inner)) else "ok"
-        return f"{indent + self.name:<16}{minutes(self.seconds):>6}{processor:>11}{counts:16}  {verdict}"
+        return f"{indent + self.name:<22}{minutes(self.seconds):>6}{processor:>11}{counts:16}  {verdict}"
 
 
 Action = Callable[[Step], None]
@@ -119,15 +119,16 @@ def minutes(seconds: float) -> str:
 class Report:
     def __init__(self, began: float) -> None:
         self.began = began
-        self.steps: list[Step] = []
+        self.steps = [Step("setup", seconds=self.elapsed())]
         self.notes: list[str] = []
 
-    def run(self, actions: dict[str, Action]) -> None:
-        """Runs the steps, also those after a failed one. Only a failed build ends the run."""
-        self.steps.append(Step("setup", seconds=time.time() - self.began))
+    def elapsed(self) -> float:
+        return time.time() - self.began
 
+    def run(self, actions: dict[str, Action]) -> bool:
+        """Runs the steps, also those after a failed one. Returns False after a failed build or an interruption."""
         for number, (name, action) in enumerate(actions.items(), 1):
-            print(f"\n==> {name}: step {number} of {len(actions)}, at {minutes(time.time() - self.began)}", flush=True)
+            print(f"\n==> {name}: step {number} of {len(actions)}, at {minutes(self.elapsed())}", flush=True)
             step = Step(name)
             self.steps.append(step)
 
@@ -136,12 +137,13 @@ class Report:
                 step.perform(action)
             except KeyboardInterrupt:
                 step.errors.append("interrupted")
-                return
+                return False
             finally:
                 step.processor_seconds = busy and (processor_seconds() or 0) - busy
 
             if step.errors and name == "build":
-                return
+                return False
+        return True
 
     def finish(self) -> bool:
         """Prints the summary. Returns True if the run has passed."""
@@ -169,11 +171,11 @@ class Report:
             print(f"{seconds:6.1f} s  {program.removeprefix('integration-tests::')} {name}")
 
     def print_steps(self) -> None:
-        print(f"\n{'step':<16}{'clock':>6}{'processor':>11}{'passed':>8}{'failed':>8}")
+        print(f"\n{'step':<22}{'clock':>6}{'processor':>11}{'passed':>8}{'failed':>8}")
         for step in self.steps:
             print(step.row())
             for inner in step.inner:
                 print(inner.row(indent="  "))
 
         processor = sum(step.processor_seconds or 0 for step in self.steps)
-        print(f"{'total':<16}{minutes(time.time() - self.began):>6}{minutes(processor):>11}")
+        print(f"{'total':<22}{minutes(self.elapsed()):>6}{minutes(processor):>11}")

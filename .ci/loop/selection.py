@@ -14,10 +14,14 @@ class Tests:
     def matches(self, program: str, name: str) -> bool:
         return fnmatchcase(program, self.program) and fnmatchcase(name, self.name)
 
+    def shares_programs(self, other: "Tests") -> bool:
+        """Returns True if a program may match both patterns. Only the end of such a pattern can be `*`."""
+        return fnmatchcase(self.program, other.program) or fnmatchcase(other.program, self.program)
+
 
 @dataclass(frozen=True)
-class Selection:
-    """The tests of one step."""
+class Difference:
+    """The tests that match one of the included patterns, and none of the excluded ones."""
 
     included: list[Tests]
     excluded: list[Tests]
@@ -27,8 +31,32 @@ class Selection:
         is_excluded = any(tests.matches(program, name) for tests in self.excluded)
         return is_included and not is_excluded
 
+
+@dataclass(frozen=True)
+class Selection:
+    """The tests of one run of nextest: a term for each of its suites."""
+
+    terms: list[Difference]
+
+    @staticmethod
+    def of(tests: Tests) -> "Selection":
+        return Selection([Difference([tests], [])])
+
+    def matches(self, program: str, name: str) -> bool:
+        return any(term.matches(program, name) for term in self.terms)
+
+    def needs_program(self, program: str) -> bool:
+        """Returns True unless the patterns rule out each test of a program, which then need not be compiled."""
+
+        def may_match(term: Difference) -> bool:
+            is_included = any(fnmatchcase(program, tests.program) for tests in term.included)
+            is_excluded = any(fnmatchcase(program, tests.program) and tests.name == "*" for tests in term.excluded)
+            return is_included and not is_excluded
+
+        return any(map(may_match, self.terms))
+
     def filterset(self) -> str:
-        return f"({union(self.included)}) - ({union(self.excluded)})"
+        return " | ".join(f"(({union(term.included)}) - ({union(term.excluded)}))" for term in self.terms)
 
 
 def union(patterns: list[Tests]) -> str:

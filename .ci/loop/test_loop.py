@@ -9,7 +9,7 @@ from unittest import mock
 
 from cargo import read_results
 from changes import Changes
-from parts import BY_NAME, SUITES, select, servers_of
+from parts import BY_NAME, QUICK, SLOW, SUITES, select, servers_of
 from report import Action, Report, together
 
 
@@ -66,10 +66,20 @@ class Selections(unittest.TestCase):
             ("a-new-crate", "regions::test", "unit"),
             ("integration-tests::a_new_program", "test", "jobs"),
             ("integration-tests::cluster", "regions::test", "regions"),
-            ("integration-tests::cluster", "regions::copies::copies_keep_up", "long"),
-            ("integration-tests::dashboard", "large::test", "timing"),
+            ("integration-tests::cluster", "regions::copies::copies_keep_up", "long-regions"),
+            ("integration-tests::dashboard", "large::test", "load"),
+            ("benchmarks::nexmark_parts", "test", "benchmarks"),
         ]:
             self.assertEqual([suite.name for suite in SUITES if select([suite]).matches(program, name)], [expected])
+
+    def test_a_suite_keeps_its_tests_beside_any_other(self) -> None:
+        test = ("integration-tests::dashboard", "large::test")
+        self.assertTrue(select([BY_NAME["regions"], BY_NAME["load"]]).matches(*test))
+        self.assertFalse(select([BY_NAME["browser"], BY_NAME["backlog"]]).matches(*test))
+
+    def test_only_the_programs_of_a_selection_are_compiled(self) -> None:
+        for program, expected in [("integration-tests::cluster", True), ("integration-tests::lakes", False)]:
+            self.assertEqual(select(QUICK).needs_program(program), expected)
 
     def test_a_program_gets_the_servers_of_its_suites(self) -> None:
         self.assertEqual(set(servers_of("integration-tests::kafka")), {"kafka", "registry"})
@@ -77,7 +87,7 @@ class Selections(unittest.TestCase):
 
     def test_sql_is_tested_after_changes_of_what_it_is_built_on(self) -> None:
         for folder, expected in [("sql", True), ("engine", True), ("connectors", True), ("cluster", False)]:
-            self.assertEqual(BY_NAME["test-sql"] in Changes([f"{folder}/src/lib.rs"]).slow_parts(), expected)
+            self.assertEqual(Changes([f"{folder}/src/lib.rs"]).concern(BY_NAME["test-sql"]), expected)
 
     def test_the_engine_and_unknown_paths_leave_nothing_out(self) -> None:
         for path in ("engine/src/lib.rs", "Makefile", "sql/src/lib.rs"):
@@ -92,4 +102,4 @@ class Selections(unittest.TestCase):
         self.assertTrue(unit.matches("tidegate-cluster", "test"))
         self.assertFalse(jobs.matches("integration-tests::jobs", "windows::test"))
         self.assertTrue(jobs.matches("integration-tests::connectors", "s3::test"))
-        self.assertEqual(changes.slow_parts(), [BY_NAME["regions"]])
+        self.assertEqual([part.name for part in SLOW if changes.concern(part)], ["regions", "long-regions"])
