@@ -1,3 +1,5 @@
+# `make test` and each slow step get a runner of their own: together they need 16 GB of disk, and a standard runner
+# promises 14. This workflow has not run yet.
 name: CI
 
 on:
@@ -19,11 +21,45 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
+          persist-credentials: false
+      - uses: ./.github/actions/prepare
+        with:
+          cache: tests
+          save: ${{ github.ref == 'refs/heads/main' }}
+      - run: make test
+
+  list:
+    runs-on: ubuntu-24.04
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - id: list
+        run: echo "names=$(python3 -B .ci/loop steps)" >>"$GITHUB_OUTPUT"
+
+  slow:
+    name: ${{ matrix.step }}
+    needs: list
+    strategy:
+      fail-fast: false
+      matrix:
+        step: ${{ fromJSON(needs.list.outputs.names) }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged --init
+    steps:
+      # Some steps build the released commit.
+      - uses: actions/checkout@v4
+        with:
           fetch-depth: 0
           persist-credentials: false
-      - uses: actions/setup-node@v4
+      - uses: ./.github/actions/prepare
         with:
-          node-version: 22
-      - uses: mamba-org/setup-micromamba@v2
-      - run: git config --global --add safe.directory "$PWD"
-      - run: .ci/run
+          cache: tests
+      - run: make test SUITE="$STEP"
+        env:
+          STEP: ${{ matrix.step }}

@@ -64,3 +64,16 @@ pub fn links_resolve(checkout: &Checkout) -> Vec<String> {
     }
     complaints
 }
+
+/// Complains about pages of the manual that its book would leave out.
+pub fn pages_are_in_the_summary(checkout: &Checkout) -> Vec<String> {
+    let summary = checkout.documents().find(|file| file.path == "docs/SUMMARY.md");
+    let summary = summary.map_or("", |file| &file.text);
+
+    checkout
+        .documents()
+        .filter_map(|file| file.path.strip_prefix("docs/"))
+        .filter(|page| *page != "SUMMARY.md" && !summary.contains(&format!("]({page})")))
+        .map(|page| format!("docs/{page}: add it to docs/SUMMARY.md"))
+        .collect()
+}

@@ -72,6 +72,11 @@ const RULES: &[Rule] = &[
         broken_by: ("docs/a.md", "# A page\n[good](a.md#a-page), [bad](../docs/a.md#another)\n"),
     },
     Rule {
+        name: "the book has each page",
+        check: links::pages_are_in_the_summary,
+        broken_by: ("docs/forgotten.md", "# A page\n"),
+    },
+    Rule {
         name: "banned calls",
         check: banned_calls,
         broken_by: ("cluster/src/job.rs", "//! Jobs.\nfn f() { std::thread::sleep(LONG) }\n"),
@@ -344,7 +349,7 @@ fn unsafe_in_its_place(checkout: &Checkout) -> Vec<String> {
         for (number, line) in numbered(&code_of(&file.text)) {
             if contains_word(line, "unsafe") {
                 complaints.push(format!(
-                    "{}:{number}: `unsafe` belongs into {UNSAFE_HOME}, behind a safe interface",
+                    "{}:{number}: `unsafe` belongs in {UNSAFE_HOME}, behind a safe interface",
                     file.path
                 ));
             }
