@@ -108,7 +108,8 @@ class Frames(Refusing):
             shutil.copytree(run_until(script(test_edits.BEFORE, 100), ["q0> +I[a, 2, 8]"], "--parallelism=1"), kept)
         resumed = script(test_edits.AFTER, 200)
         lines = [f"q{number}> {line}" for number, line in enumerate(STEPS.values(), 1)]
-        run_until(resumed, lines, f"--restore={copy(kept)}", "--parallelism=3")
+        for savepoint in (kept, HERE / "golden/0.1.2-frames"):
+            run_until(resumed, lines, f"--restore={copy(savepoint)}", "--parallelism=3")
         run_until(resumed.replace("k, v, rank()", "k, w, rank()"), ["q3> +I[a, NULL, 2]"], f"--restore={copy(kept)}")
 
         for old, new, words in [("ROWS 1", "ROWS 2", "start was"), ("min(w)", "max(w)", "list of functions was")]:

@@ -87,7 +87,8 @@ class JoinPlans(unittest.TestCase):
         golden = HERE / "golden/with-pages"
         if not golden.exists():
             shutil.copytree(run_until(script(BEFORE, *QUERIES), ["[a, 40, 40]"], "--state-backend=rocksdb"), golden)
-        run_until(script(AFTER, *QUERIES), RESULTS, f"--restore={copy(golden)}", "--workers=2", "--parallelism=3")
+        for kept in (golden, HERE / "golden/0.1.2-pages"):
+            run_until(script(AFTER, *QUERIES), RESULTS, f"--restore={copy(kept)}", "--workers=2", "--parallelism=3")
 
         refused = attempt(AS_WRITTEN + script(AFTER, *QUERIES), f"--restore={copy(golden)}")
         self.assertRegex(refused.stderr, "(?s)'by-keys'.*could not resume.*matches NULL in 1 of its keys")

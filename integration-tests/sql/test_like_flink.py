@@ -147,7 +147,8 @@ class LikeFlink(unittest.TestCase):
             shutil.copytree(run_until(local_script(test_edits.BEFORE), ["q0> +I[a, 2, 8]"], "--parallelism=1"), kept)
         resumed = local_script(test_edits.AFTER)
         lines = [f"q{number}> {line}" for number, line in enumerate(STEPS.values(), 1)]
-        run_until(resumed, lines, f"--restore={copy(kept)}", "--parallelism=3")
+        for savepoint in (kept, HERE / "golden/0.1.2-zones"):
+            run_until(resumed, lines, f"--restore={copy(savepoint)}", "--parallelism=3")
 
         for old, new, words in [
             ("Kolkata", "Tokyo", "zone was Asia/Kolkata and is Asia/Tokyo now"),

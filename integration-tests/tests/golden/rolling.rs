@@ -14,6 +14,7 @@ use tidegate::prelude::*;
 use tidegate::window::{Frame, max, sum};
 
 const GOLDEN: &str = "tests/golden/rolling";
+const RELEASED: &str = "tests/golden/rolling-0.1.2";
 
 /// The savepoint covers the numbers below this one, and only the last two follow. Each is its own event time.
 const SAVED: u64 = 600;
@@ -124,7 +125,7 @@ fn frames_and_joins_resume_unless_their_parameters_differ() {
     let folder = tempfile::tempdir().expect("a folder");
     let imported = exported_and_imported(golden, folder.path(), "rows.jsonl");
 
-    for (savepoint, parallelism) in [(golden, 1), (golden, 3), (&imported, 2)] {
+    for (savepoint, parallelism) in [(golden, 1), (Path::new(RELEASED), 3), (&imported, 2)] {
         let mut lines = resume(savepoint, parallelism, 300).expect("it ends well");
         lines.sort();
         let expected = [

@@ -350,11 +350,20 @@ fn a_resting_job_replaces_a_log_that_was_cut_short() {
 
 #[test]
 fn golden_logs_resume() {
+    resume_golden("logs");
+}
+
+#[test]
+fn the_logs_of_version_0_1_2_resume() {
+    resume_golden("logs-0.1.2");
+}
+
+fn resume_golden(golden: &str) {
     let spilling = Run { spills: true, ..RUN };
     for (name, run, logs) in
         [("memory", RUN, 3), ("rocksdb", spilling, 3), ("embedded", SMALL_RUN, 0)]
     {
-        let stored = root().join("integration-tests/tests/golden/logs").join(name);
+        let stored = root().join("integration-tests/tests/golden").join(golden).join(name);
         if !stored.exists() && std::env::var_os("TIDEGATE_GOLDEN").is_some() {
             let folder = Folder::new();
             // A single subtask embeds nothing.

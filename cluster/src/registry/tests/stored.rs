@@ -209,7 +209,11 @@ fn the_protection_of_a_job_keeps_its_stored_form() {
     let placement = &stored["jobs"]["a"]["placement"];
     assert_eq!(placement["protection"], serde_json::json!({ "released": 4, "is_suspended": true }));
     assert_eq!(placement["target"]["allows_repeats"], true);
-    assert_eq!(serde_json::from_value::<ClusterState>(stored).ok(), Some(state));
+    assert_eq!(serde_json::from_value::<ClusterState>(stored).ok().as_ref(), Some(&state));
+
+    // Version 0.1.2 has written this snapshot after the same commands.
+    let released = include_str!("../version-6.json");
+    assert_eq!(serde_json::from_str::<ClusterState>(released).ok(), Some(state));
 }
 
 #[test]

@@ -13,8 +13,11 @@ use std::path::Path;
 use std::process::Command;
 use tidegate::actors::cluster_client::JobManagers;
 
-/// A record names its JobManager's address, so the golden one needs the same port each time.
-const GOLDEN_PORT: u16 = 18_281;
+/// Returns the port of a golden record. A record names its JobManager's address, so it needs the
+/// same port each time.
+fn golden_port(version: u16) -> u16 {
+    18_276 + version
+}
 
 fn submit_released<'a>(cluster: &'a Cluster, more: &[&str]) -> Visits<'a> {
     let arguments = arguments(cluster, more);
@@ -108,9 +111,9 @@ fn describe(get: impl Fn(&str) -> Value) -> Value {
 }
 
 /// Keeps the record of a job that was rescaled, upgraded and stopped, and of the one that continues it.
-fn write_record(folder: &Path) {
+fn write_record(folder: &Path, port: u16) {
     let options = ["--jobmanagers", "1", "--taskmanagers", "2", "--slots", "4"];
-    let cluster = Cluster::start_program(&released("tidegate"), Some(GOLDEN_PORT), options);
+    let cluster = Cluster::start_program(&released("tidegate"), Some(port), options);
     cluster.run(["token", "create", "ci", "--role", "submit"]).well();
     let job = submit_released(&cluster, &[]);
     job.flows(1);
@@ -142,30 +145,41 @@ fn write_record(folder: &Path) {
 
 #[test]
 fn a_golden_record_of_version_5_opens() {
-    let golden = golden::folder("cluster-5", write_record);
-    let folder = tempfile::tempdir().unwrap();
+    open_golden_record(5);
+}
+
+#[test]
+fn a_golden_record_of_version_6_opens() {
+    open_golden_record(6);
+}
+
+fn open_golden_record(version: u16) {
+    let port = golden_port(version);
+    let golden = golden::folder(&format!("cluster-{version}"), |folder| write_record(folder, port));
+    let folder = tempfile::tempdir().expect("a folder");
     golden::copy(&golden, folder.path());
 
     let mut start = Command::new(command());
     start.args([
         "jobmanager",
-        &format!("--listen=127.0.0.1:{GOLDEN_PORT}"),
+        &format!("--listen=127.0.0.1:{port}"),
         "--directory=.",
         "--token-file=token",
     ]);
     start.env("TIDEGATE__JOBSTORE__EXPIRATION_TIME", "36500 d").current_dir(folder.path());
-    let _running = Running(start.spawn().unwrap());
+    let _running = Running(start.spawn().expect("it starts"));
 
     let token = || fs::read_to_string(folder.path().join("token")).ok();
-    let client = || JobManagers::new(vec![format!("http://127.0.0.1:{GOLDEN_PORT}")], token());
+    let client = || JobManagers::new(vec![format!("http://127.0.0.1:{port}")], token());
     until("it leads", || client().get::<Value>("/tidegate/v1/tokens").is_ok());
 
-    let expected: Value =
-        fs::read_to_string(golden.join("expected.json")).unwrap().parse().unwrap();
-    assert_eq!(describe(|path| client().get(path).unwrap()), expected);
+    let expected = fs::read_to_string(golden.join("expected.json")).expect("a file");
+    let expected: Value = expected.parse().expect("it is JSON");
+    assert_eq!(describe(|path| client().get(path).expect(path)), expected);
 
-    let first = expected["jobs"][1][0].as_str().unwrap();
+    let first = expected["jobs"][1][0].as_str().expect("an id");
     let refused =
         client().post::<_, Value>(&format!("/tidegate/v1/jobs/{first}/resume?id={:032}", 7), &());
-    assert!(refused.unwrap_err().to_string().contains("has continued"), "the jobs form a line");
+    let refusal = refused.expect_err("the jobs form a line").to_string();
+    assert!(refusal.contains("has continued"), "{refusal}");
 }
