@@ -82,7 +82,7 @@ def read_exceptions(text: str, group: str) -> set[str]:
 
 
 def run(tests: list[unittest.TestCase], exceptions: set[str]) -> bool:
-    """Returns True if exactly the listed tests fail. An exception that is no longer needed would hide the next break."""
+    """Returns True if exactly the listed tests fail. A needless exception would hide the next break."""
     if not tests:
         raise ValueError("the released version has none of the tests")
     if unknown := exceptions - {test.id() for test in tests}:

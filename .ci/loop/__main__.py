@@ -46,9 +46,10 @@ def run_test(machine: Machine, report: Report) -> None:
 
 
 def create_queue(revision: str) -> Queue:
-    if not TEST_SECONDS_FILE.exists():
-        raise StepFailed("could not choose the steps: the speed of this machine is unknown; run `make test` first")
-    slowness = float(TEST_SECONDS_FILE.read_text()) / REFERENCE_SECONDS
+    try:
+        slowness = float(TEST_SECONDS_FILE.read_text()) / REFERENCE_SECONDS
+    except (OSError, ValueError) as error:
+        raise StepFailed(f"could not read this machine's speed: {error}; run `make test` first") from error
 
     # A copy of the sources has no history, and then no step is more urgent than another.
     is_clone = Path(".git").exists()
@@ -59,6 +60,7 @@ def create_queue(revision: str) -> Queue:
 
 def run_chosen(machine: Machine, report: Report) -> None:
     queue = create_queue("HEAD")
+    report.steps[0].name = "make test, setup"
     print(f"the suites of `make test` took {queue.slowness:.2f} times their recorded time")
 
     while parts := queue.take_round(report.elapsed()):

@@ -5,15 +5,18 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
 from changes import Changes
-from parts import Build, Part
+from parts import LANES, Build, Part, Stage
 
 # No step starts that is expected to end later than this. CI must end within 80 minutes, and the rest is for steps that
 # take longer than recorded.
 BUDGET_SECONDS = 72 * 60
 
+# The share of two cores that a part of Stage.CHECKS uses. Compilers get the rest meanwhile.
+CHECKS_SHARE = 0.35
+
 
 def by_urgency(parts: Iterable[Part], history: Sequence[Changes], commit: str) -> list[Part]:
-    """Sorts parts by the newest commit in `history` that concerns them. The commit's hash orders those that are equal."""
+    """Sorts parts by the newest commit in `history` that concerns them, and equal ones by the commit's hash."""
 
     def urgency(part: Part) -> tuple[bool, int, bytes]:
         age = next((age for age, changes in enumerate(history) if changes.concern(part)), len(history))
@@ -22,30 +25,40 @@ def by_urgency(parts: Iterable[Part], history: Sequence[Changes], commit: str) -
     return sorted(parts, key=urgency)
 
 
+def recorded_seconds(parts: Sequence[Part], built: Iterable[Build] = ()) -> float:
+    """Returns the time of parts that run in one round, with those of their builds that are still missing."""
+    builds = {build for part in parts for build in part.builds}.difference(built)
+    in_turn = sum(build.seconds for build in builds) + sum(part.seconds for part in parts if part.stage not in LANES)
+
+    checks = sum(part.seconds for part in parts if part.stage == Stage.CHECKS)
+    compilers = sum(part.seconds for part in parts if part.stage in LANES) - checks
+    return in_turn + max(checks, compilers + CHECKS_SHARE * checks)
+
+
 @dataclass
 class Queue:
-    """Hands out parts in rounds. Those of a round share the machine, so they usually leave time for another round."""
+    """Hands out parts in rounds. A round often ends early, which leaves time for another."""
 
     waiting: list[Part]
     # The time that this machine takes for a recorded second.
     slowness: float
     built: set[Build] = field(default_factory=set)
 
-    def expected_seconds(self, part: Part) -> float:
-        builds = sum(build.seconds for build in part.builds if build not in self.built)
-        return (part.seconds + builds) * self.slowness
-
     def take_round(self, elapsed_seconds: float) -> list[Part]:
-        """Removes and returns the parts that would end in time, even if they ran one after the other."""
-        taken = []
-        end = elapsed_seconds
-        for part in self.waiting:
-            seconds = self.expected_seconds(part)
-            if part.is_required or end + seconds <= BUDGET_SECONDS:
-                taken.append(part)
-                end += seconds
-                self.built.update(part.builds)
+        """Removes and returns the most urgent parts that are expected to end in time."""
 
+        def fit(parts: list[Part]) -> bool:
+            return elapsed_seconds + self.slowness * recorded_seconds(parts, self.built) <= BUDGET_SECONDS
+
+        taken: list[Part] = []
+        for part in self.waiting:
+            if part.is_required or fit([*taken, part]):
+                taken.append(part)
+            elif fit([part]):
+                # It fits if this round ends early, so less urgent parts must not use up its time.
+                break
+
+        self.built.update(build for part in taken for build in part.builds)
         self.waiting = [part for part in self.waiting if part not in taken]
         return taken
 

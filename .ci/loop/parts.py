@@ -1,7 +1,7 @@
 """Declares each part of CI once: its tests, its servers, its time, and the paths whose changes concern it.
 
-A part with tests is a suite; any other is a target of the Makefile. A test belongs to the last suite that matches it, so
-none is left out or runs twice.
+A part with tests is a suite; any other is a target of the Makefile. A test belongs to the last suite that matches it,
+so none is left out or runs twice.
 """
 
 from collections.abc import Iterable, Sequence
@@ -63,7 +63,7 @@ class Part:
 
 
 # The time of the suites of `make test`, without their build, on the two AMD EPYC cores that gave the times below.
-REFERENCE_SECONDS = 700
+REFERENCE_SECONDS = 440
 
 PACKAGING = r"Cargo\.(toml|lock)$|new_project|/tidegate/new|^\.ci/release/"
 PACE = r"^actors/src/pressure|^engine/src/exchange|^integration-tests/tests/(cluster|dashboard|jobs|kafka|recovery)/"

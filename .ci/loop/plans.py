@@ -61,10 +61,14 @@ def build(machine: Machine, parts: Sequence[Part]) -> Action:
     return run
 
 
+def has_released_commit() -> bool:
+    return subprocess.run([".ci/released", "source"], capture_output=True, check=False).returncode != NO_HISTORY
+
+
 def without_released(parts: Sequence[Part], report: Report) -> list[Part]:
     """Leaves out the parts that need the released commit, if this clone lacks it."""
     needy = [part for part in parts if part.needs_history()]
-    if not needy or subprocess.run([".ci/released", "source"], capture_output=True, check=False).returncode != NO_HISTORY:
+    if not needy or has_released_commit():
         return list(parts)
 
     report.notes += [f"NOT TESTED (optional): {part.name}; fetch the whole history" for part in needy]
@@ -78,8 +82,11 @@ def plan(machine: Machine, report: Report, wanted: Sequence[Part], left_out: Seq
     def of(stage: Stage) -> list[Part]:
         return [part for part in PARTS if part.stage == stage and part in parts]
 
+    def alone(part: Part) -> Action:
+        return suites(machine, [part], left_out) if part.tests else make(machine, part)
+
     def one_by_one(stage: Stage) -> dict[str, Action]:
-        return {part.name: suites(machine, [part], left_out) if part.tests else make(machine, part) for part in of(stage)}
+        return {part.name: alone(part) for part in of(stage)}
 
     def lane(stage: Stage) -> dict[str, Action]:
         prefix = [] if stage == Stage.CHECKS else ["nice", "-n", "19"]

@@ -63,6 +63,11 @@ class Step:
                     self.passed += result[1] == "ok"
                     self.failed += result[1] != "ok"
 
+            # Unlike the machine's own count, this one leaves out the steps that run meanwhile.
+            _, status, usage = os.wait4(process.pid, 0)
+            process.returncode = os.waitstatus_to_exitcode(status)
+            self.processor_seconds = usage.ru_utime + usage.ru_stime
+
         if process.returncode != 0:
             self.errors.append(f"{Path(command[0]).name} exited with {process.returncode}; its output is above")
 

@@ -7,29 +7,32 @@ from contextlib import chdir
 from pathlib import Path
 
 from changes import NEWEST_COMMITS, Changes, newest_commits
-from choice import BUDGET_SECONDS, Queue, by_urgency
+from choice import BUDGET_SECONDS, Queue, by_urgency, recorded_seconds
 from parts import BY_NAME, SLOW, Build, Part, Stage, select
 
 REQUIRED = ["clippy", "deny", "format", "new-crates", "page", "scripts", "semver"]
 COMMITS = [f"{number:040x}" for number in range(300)]
 
+# From an empty cache, on the machine that gave the recorded times.
+MAKE_TEST_SECONDS = 17 * 60
+
 
 def part(name: str, minutes: int, builds: tuple[Build, ...] = (), is_required: bool = False) -> Part:
-    return Part(name, Stage.CHECKS, minutes * 60, builds=builds, paths=f"^{name}/", is_required=is_required)
+    return Part(name, Stage.ALONE, minutes * 60, builds=builds, paths=f"^{name}/", is_required=is_required)
 
 
 def names(parts: list[Part]) -> list[str]:
     return [part.name for part in parts]
 
 
-def simulate(history: list[Changes], commit: str, slowness: float, start_minutes: int) -> tuple[list[str], Queue, float]:
-    """Runs CI on a machine that takes the expected times. Returns the steps that ran, the queue, and the end."""
-    queue = Queue(by_urgency(SLOW, history, commit), slowness)
-    elapsed = start_minutes * 60.0
+def simulate_slow_cores(waiting: list[Part]) -> tuple[list[str], Queue, float]:
+    """Runs CI on cores that take twice the recorded times. Returns the steps that ran, the queue, and the end."""
+    queue = Queue(waiting, slowness=2)
+    elapsed = 2.0 * MAKE_TEST_SECONDS
     ran: list[Part] = []
+
     while parts := queue.take_round(elapsed):
-        new_builds = {build for part in parts for build in part.builds} - {build for part in ran for build in part.builds}
-        elapsed += slowness * (sum(part.seconds for part in parts) + sum(build.seconds for build in new_builds))
+        elapsed += 2 * recorded_seconds(parts, [build for part in ran for build in part.builds])
         ran += parts
     return names(ran), queue, elapsed
 
@@ -62,7 +65,8 @@ class Order(unittest.TestCase):
             history = list(newest_commits("HEAD").values())
 
         self.assertEqual(len(history), NEWEST_COMMITS)
-        self.assertEqual(history[:3], [Changes(["with space.rs"]), Changes(["documented.rs"], True), Changes(["old.txt"])])
+        newest = [Changes(["with space.rs"]), Changes(["documented.rs"], True), Changes(["old.txt"])]
+        self.assertEqual(history[:3], newest)
 
 
 class Time(unittest.TestCase):
@@ -77,6 +81,17 @@ class Time(unittest.TestCase):
         self.assertEqual(names(queue.take_round(40 * 60)), ["first"])
         self.assertEqual(names(queue.take_round(50 * 60)), ["second"])
         self.assertEqual(queue.left_out(), [])
+
+    def test_less_urgent_steps_do_not_use_up_the_time_of_one_that_may_still_fit(self) -> None:
+        queue = Queue([part("lints", 20, is_required=True), part("urgent", 20), part("other", 10)], slowness=1)
+        self.assertEqual(names(queue.take_round(40 * 60)), ["lints"])
+        self.assertEqual(names(queue.take_round(50 * 60)), ["urgent"])
+
+    def test_compilers_run_while_a_check_waits(self) -> None:
+        check = Part("check", Stage.CHECKS, 1000)
+        self.assertEqual(recorded_seconds([check, Part("short", Stage.COMPILERS, 500)]), 1000)
+        self.assertEqual(recorded_seconds([check, Part("long", Stage.COMPILERS, 1000)]), 1350)
+        self.assertEqual(recorded_seconds([check, Part("suite", Stage.SYSTEMS, 500)]), 1500)
 
     def test_slow_cores_get_fewer_steps_but_all_required_ones(self) -> None:
         parts = [part("lints", 10, is_required=True), part("first", 10), part("second", 10)]
@@ -96,20 +111,24 @@ class RealSteps(unittest.TestCase):
         self.assertEqual(sorted(part.name for part in SLOW if part.is_required), REQUIRED)
         self.assertTrue(select([BY_NAME["new-crates"]]).matches("integration-tests::programs", "tutorial::each_step"))
 
-    def test_each_runs_or_is_named_and_gets_a_turn_on_cores_that_are_half_as_fast(self) -> None:
-        ever_ran: set[str] = set()
+    def test_each_runs_or_is_named_on_cores_that_are_half_as_fast(self) -> None:
         for commit in COMMITS:
-            ran, queue, end = simulate([], commit, slowness=2, start_minutes=36)
+            ran, queue, end = simulate_slow_cores(by_urgency(SLOW, [], commit))
             self.assertLessEqual(end, BUDGET_SECONDS)
             self.assertEqual(sorted(ran + names(queue.waiting)), sorted(names(SLOW)))
-            ever_ran.update(ran)
-        self.assertEqual(ever_ran, set(names(SLOW)))
 
-    def test_a_change_gets_its_tests_on_such_cores(self) -> None:
+    def test_each_fits_on_such_cores_if_it_is_the_most_urgent(self) -> None:
+        required = [part for part in SLOW if part.is_required]
+        optional = [part for part in SLOW if not part.is_required]
+        too_long = [part.name for part in optional if part.name not in simulate_slow_cores([*required, part])[0]]
+        self.assertEqual(too_long, [], "split these steps")
+
+    def test_a_change_makes_its_tests_more_urgent_than_others(self) -> None:
         for path, step in [
             ("cluster/src/raft/node.rs", "regions"),
             ("sql/src/calc.rs", "test-sql"),
             ("actors/dashboard/src/App.svelte", "browser"),
         ]:
             for commit in COMMITS[:20]:
-                self.assertIn(step, simulate([Changes([path])], commit, slowness=2, start_minutes=36)[0])
+                order = names(by_urgency(SLOW, [Changes([path])], commit))
+                self.assertIn(step, order[len(REQUIRED) :][:2])
