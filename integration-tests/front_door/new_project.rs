@@ -138,7 +138,9 @@ fn a_crate_works_in_the_folders_of_other_workspaces() {
     }
 }
 
+// Only builds of the whole workspace have that feature, so a plain `cargo test` saves two minutes.
 #[test]
+#[cfg_attr(not(feature = "failpoints"), ignore = "compiles all again; run `make test-slow`")]
 fn a_new_crate_prints_the_right_answer_and_passes_its_test() {
     let folder = tempfile::tempdir().expect("a folder");
     let output = tidegate_new(folder.path(), &["flights"]);
