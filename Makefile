@@ -96,7 +96,7 @@ test: $(if $(CHANGED)$(SUITE)$(TEST),setup,setup-test) ## Run the main tests: un
 test-slow: setup ## Run the slow steps: lints, docs, public API, regions, browser, lakes, CDC, SQL, Docker, Kubernetes
 	@$(LOOP) test-slow
 
-test-long: setup ## Run every test and every check, with more records and seeds
+test-long: setup ## Run every test and lint, with more records and seeds
 	@$(LOOP) test-long
 
 lint: format clippy scripts house-rules deny ## Check formatting, clippy, Python files, house rules and licences

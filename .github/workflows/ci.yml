@@ -37,7 +37,9 @@ jobs:
         with:
           persist-credentials: false
       - id: list
-        run: echo "names=$(python3 -B .ci/loop steps)" >>"$GITHUB_OUTPUT"
+        run: |
+          names=$(python3 -B .ci/loop steps)
+          echo "names=$names" >>"$GITHUB_OUTPUT"
 
   slow:
     name: ${{ matrix.step }}

@@ -29,4 +29,5 @@ jobs:
           path: |
             target/dist/*.tar.gz
             target/dist/*.deb
+            target/dist/*.sha256
           if-no-files-found: error

@@ -1,4 +1,5 @@
-# Runs the tests with more records and a new seed, and looks for new advisories. This workflow has not run yet.
+# Runs the tests with more records and a new seed, checks their limits of time, and looks for new advisories.
+# This workflow has not run yet.
 name: Weekly
 
 on:
@@ -30,6 +31,7 @@ jobs:
         with:
           cache: tests
       - run: make test-long SEED="$GITHUB_RUN_NUMBER"
+      - run: make bench-limits
 
   advisories:
     runs-on: ubuntu-24.04

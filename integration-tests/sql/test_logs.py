@@ -1,4 +1,4 @@
-"""The steps of SQL keep logs of changes, and resume from them."""
+"""SQL's operators keep logs of changes, and resume from them."""
 
 import subprocess
 import unittest

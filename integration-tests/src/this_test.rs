@@ -48,7 +48,7 @@ pub fn skip_optional(what: &str, advice: &str) {
 }
 
 fn report_skip(mark: &str, what: &str, advice: &str) {
-    let is_allowed = std::env::var_os("TIDEGATE_ALLOW_SKIPS").is_some();
-    assert!(is_allowed, "could not test {what}: {advice}. `make test` starts the servers itself");
+    let is_allowed = std::env::var_os("TIDEGATE_ALLOW_SKIPS").is_some_and(|value| value == "1");
+    assert!(is_allowed, "could not test {what}: {advice}, or use `make test TEST=name`");
     println!("{mark}: {what}; {advice}");
 }

@@ -1,4 +1,4 @@
-//! Processes that are killed at random moments and started again, until they come to their end.
+//! Processes that are killed at random moments and started again, until they finish.
 
 use crate::PATIENCE;
 use crate::dice::Dice;

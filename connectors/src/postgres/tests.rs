@@ -24,8 +24,8 @@ pub(super) fn real_server() -> Option<String> {
     }
 
     let advice = "install postgresql, or set TIDEGATE_POSTGRES to a URL";
-    let may_skip = std::env::var_os("TIDEGATE_ALLOW_SKIPS").is_some();
-    assert!(may_skip, "could not test PostgreSQL: {advice}. `make test` starts the server itself");
+    let may_skip = std::env::var_os("TIDEGATE_ALLOW_SKIPS").is_some_and(|value| value == "1");
+    assert!(may_skip, "could not test PostgreSQL: {advice}, or use `make test TEST=name`");
     println!("NOT TESTED: PostgreSQL; {advice}");
     None
 }

@@ -63,7 +63,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
     #[test]
-    fn every_job_comes_to_its_end_with_every_record_and_within_its_credits(plan in plans()) {
+    fn every_job_finishes_with_every_record_and_within_its_credits(plan in plans()) {
         jobs::run(&plan);
     }
 }

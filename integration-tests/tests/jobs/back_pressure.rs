@@ -224,7 +224,7 @@ fn a_held_source_keeps_its_rate_until_memory_is_free_again() {
     };
     let as_wanted = |[kept, free]: &[f64; 2]| match limits::are_checked() {
         true => (0.5..1.5).contains(kept) && *free > 5.0,
-        false => *kept > 0.0 && free > kept,
+        false => *kept > 0.0 && *free > 2.0 * kept,
     };
     let (mut tries, mut good) = (Vec::new(), 0);
     while good < 2 && tries.len() < 6 {

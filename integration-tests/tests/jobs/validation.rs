@@ -31,7 +31,7 @@ fn same() -> Map<fn(u64) -> u64> {
 }
 
 #[test]
-fn vertices_without_an_input_or_an_output_are_told_of() {
+fn vertices_without_an_input_or_an_output_are_reported() {
     let env = StreamEnv::with_parallelism(2);
     let graph = env.actors();
     let _unheard = graph.source("unheard", Generator::new(1, |n: u64| n));
@@ -76,7 +76,7 @@ fn each_cycle_is_reported() {
 }
 
 #[test]
-fn branches_that_nobody_takes_are_told_of() {
+fn branches_that_nobody_takes_are_reported() {
     let env = StreamEnv::with_parallelism(1);
     let (used, unused) = env.source("forked", Generator::new(1, |n: u64| n)).fork();
     drop(unused);
