@@ -22,7 +22,7 @@ fn a_program_is_uploaded_by_an_admin_and_started() {
         page.click("button.main").await;
         take_role(&page, &cluster, "submit").await;
         page.click("button.main").await;
-        page.shows_times("role admin", 2).await;
+        page.shows_times("admin role", 2).await;
 
         take_role(&page, &cluster, "admin").await;
         page.type_into("[name=options]", "'none' --parallelism").await;
