@@ -38,7 +38,7 @@ class Joined:
     def add(self, name, description):
         """Adds a crate. Items with a path have the same id in all crates that mention them."""
         paths, external = description["paths"], description["external_crates"]
-        drop_blanket_impls(description["index"])
+        drop_idle_impls(description["index"])
 
         def new_id(old):
             summary = paths.get(str(old))
@@ -74,6 +74,7 @@ class Joined:
         for item in description["index"].values():
             is_own = item["crate_id"] == LOCAL
             item["links"] = {}
+            item["docs"] = None
             item["crate_id"] = new_crate(item["crate_id"])
             if "module" in item["inner"]:
                 item["inner"]["module"]["is_crate"] = False
@@ -86,15 +87,27 @@ class Joined:
         return new_id(description["root"])
 
 
-def drop_blanket_impls(index: dict) -> None:
-    """Removes what each type gets from the likes of `impl<T> Any for T`. That is most of a description, and no check reads it."""
-    blanket = {item["id"] for item in index.values() if item["inner"].get("impl", {}).get("blanket_impl")}
-    for number in blanket:
+def is_idle_impl(item: dict) -> bool:
+    impl = item["inner"].get("impl")
+    if not impl:
+        return False
+
+    # The likes of `impl<T> Any for T` are most of a description, and no check reads them.
+    if impl["blanket_impl"]:
+        return True
+
+    # No program can call these methods, and the check would take them for the real ones of the same name.
+    return bool(item["span"]) and item["span"]["filename"] == "engine/src/api/mistakes.rs"
+
+
+def drop_idle_impls(index: dict) -> None:
+    idle = {item["id"] for item in index.values() if is_idle_impl(item)}
+    for number in idle:
         del index[str(number)]
 
     for inner in (inner for item in index.values() for inner in item["inner"].values() if isinstance(inner, dict)):
         for field in inner.keys() & {"impls", "implementations"}:
-            inner[field] = [number for number in inner[field] if number not in blanket]
+            inner[field] = [number for number in inner[field] if number not in idle]
 
 
 def resolve_aliases(index, paths):
