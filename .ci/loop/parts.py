@@ -36,8 +36,8 @@ class Build:
 
 
 # The released programs come first, because their build removes today's from the shared folder.
-RELEASED_PROGRAMS = Build("released-programs", 400)
-SQL_PROGRAMS = Build("sql-programs", 200)
+RELEASED_PROGRAMS = Build("released-programs", 290)
+SQL_PROGRAMS = Build("sql-programs", 95)
 BUILDS = [RELEASED_PROGRAMS, SQL_PROGRAMS]
 
 
@@ -45,7 +45,7 @@ BUILDS = [RELEASED_PROGRAMS, SQL_PROGRAMS]
 class Part:
     name: str
     stage: Stage
-    # The time that `make test SUITE=name` prints after `make test` and its builds, on the machine of REFERENCE_SECONDS.
+    # About the time of `make test SUITE=name` after `make test` and its builds, on the machine of REFERENCE_SECONDS.
     seconds: int = 0
     tests: Sequence[Tests] = ()
     servers: Sequence[str] = ()
@@ -69,7 +69,10 @@ PACKAGING = r"Cargo\.(toml|lock)$|new_project|/tidegate/new|^\.ci/release/"
 PACE = r"^actors/src/pressure|^engine/src/exchange|^integration-tests/tests/(cluster|dashboard|jobs|kafka|recovery)/"
 SQL = r"(^|/)sql[/.]|^(engine|connectors)/|/openapi"
 REST = r"^cluster/src/jobmanager|^actors/src/(http|cluster_client)|^\.ci/(released|promise)"
-REGIONS = r"^cluster/src/(regions|registry/p|copier|raft|jobmanager/(.*region|relay))|^integration-tests/.*/(regions|wan|tunnels)"
+REGIONS = (
+    r"^cluster/src/(regions|registry/p|copier|raft|jobmanager/(.*region|relay))"
+    r"|^integration-tests/.*/(regions|wan|tunnels)"
+)
 LAKES = r"^connectors/(object-storage|src/(kit|format/columns|files|iceberg|postgres))|lake"
 CONNECTORS = r"^connectors/|^src/testing/connectors|/suite/"
 STATE = r"^engine/src/(checkpoint|state)|^actors/src/(checkpoint|state_backend)|/(golden|recovery|savepoints)/"
@@ -83,48 +86,48 @@ QUICK = [
 ]
 
 CHECKS = [
-    Part("test-sql", Stage.CHECKS, 400, servers=["kafka", "postgres"], builds=[SQL_PROGRAMS], paths=SQL),
+    Part("test-sql", Stage.CHECKS, 660, servers=["kafka", "postgres"], builds=[SQL_PROGRAMS], paths=SQL),
     Part(
         "released-sql",
         Stage.CHECKS,
-        400,
+        680,
         servers=["kafka", "postgres"],
         builds=[SQL_PROGRAMS],
         paths=f"{SQL}|{REST}",
         is_long=True,
     ),
-    Part("released-rest", Stage.CHECKS, 120, builds=[RELEASED_PROGRAMS], paths=REST, is_long=True),
-    Part("upgrade-test", Stage.CHECKS, 120, builds=[RELEASED_PROGRAMS], paths=f"{HANDOVERS}|{STATE}", is_long=True),
+    Part("released-rest", Stage.CHECKS, 70, builds=[RELEASED_PROGRAMS], paths=REST, is_long=True),
+    Part("upgrade-test", Stage.CHECKS, 40, builds=[RELEASED_PROGRAMS], paths=f"{HANDOVERS}|{STATE}", is_long=True),
     Part(
         "platforms",
         Stage.CHECKS,
-        300,
+        220,
         builds=[SQL_PROGRAMS],
         paths=r"orchestrator/|jobmanager/pool|kubernetes|/docker\.rs|^\.ci/platforms",
     ),
-    Part("format", Stage.COMPILERS, 10, is_required=True),
+    Part("format", Stage.COMPILERS, 5, is_required=True),
     Part("scripts", Stage.COMPILERS, 20, paths=r"\.py$|^\.ci/scripts|^\.config/", is_required=True),
-    Part("deny", Stage.COMPILERS, 10, paths=PACKAGING + "|deny", is_required=True),
+    Part("deny", Stage.COMPILERS, 5, paths=PACKAGING + "|deny", is_required=True),
     Part("page", Stage.COMPILERS, 30, paths=r"^actors/(dashboard|src/http)|^\.ci/page", is_required=True),
-    Part("alerts", Stage.COMPILERS, 20, paths="alerts"),
-    Part("clippy", Stage.COMPILERS, 240, is_required=True),
-    Part("package", Stage.COMPILERS, 90, paths=PACKAGING + r"|^\.ci/package", is_long=True),
+    Part("alerts", Stage.COMPILERS, 15, paths="alerts"),
+    Part("clippy", Stage.COMPILERS, 260, is_required=True),
+    Part("package", Stage.COMPILERS, 50, paths=PACKAGING + r"|^\.ci/package", is_long=True),
     Part("docs", Stage.COMPILERS, 90, paths=r"\.md$"),
-    Part("semver", Stage.COMPILERS, 300, paths=r"^\.ci/semver|/golden/api/", is_required=True),
-    Part("features", Stage.COMPILERS, 600, paths=r"Cargo\.toml$|/lib\.rs$|^\.ci/features", is_long=True),
-    Part("doc-examples-crates", Stage.EXAMPLES, 120, builds=[SQL_PROGRAMS], paths=r"\.md$"),
+    Part("semver", Stage.COMPILERS, 160, paths=r"^\.ci/semver|/golden/api/", is_required=True),
+    Part("features", Stage.COMPILERS, 500, paths=r"Cargo\.toml$|/lib\.rs$|^\.ci/features", is_long=True),
+    Part("doc-examples-crates", Stage.EXAMPLES, 70, builds=[SQL_PROGRAMS], paths=r"\.md$"),
     Part("doc-examples-engine", Stage.EXAMPLES, 180, paths=r"^engine/src/(api|window|state|lib)", is_long=True),
-    Part("dist-check", Stage.EXAMPLES, 30, builds=[SQL_PROGRAMS], paths=PACKAGING),
-    Part("cargo-test", Stage.ALONE, 450, paths=r"Cargo\.toml$|^\.cargo/|^examples/|/front_door/", is_long=True),
+    Part("dist-check", Stage.EXAMPLES, 15, builds=[SQL_PROGRAMS], paths=PACKAGING),
+    Part("cargo-test", Stage.ALONE, 540, paths=r"Cargo\.toml$|^\.cargo/|^examples/|/front_door/", is_long=True),
 ]
 
 SYSTEMS = [
-    Part("regions", Stage.SYSTEMS, 180, integration("cluster", "regions::"), ["kafka", "postgres"], paths=REGIONS),
-    Part("browser", Stage.SYSTEMS, 180, integration("dashboard"), [], [SQL_PROGRAMS], "^actors/src/http|/dashboard/"),
+    Part("regions", Stage.SYSTEMS, 170, integration("cluster", "regions::"), ["kafka", "postgres"], paths=REGIONS),
+    Part("browser", Stage.SYSTEMS, 280, integration("dashboard"), [], [SQL_PROGRAMS], "^actors/src/http|/dashboard/"),
     Part(
         "broker-faults",
         Stage.SYSTEMS,
-        180,
+        260,
         integration("kafka", "broker_faults::", "tokens::"),
         servers=["kafka"],
         paths="^connectors/src/kafka/sink|/kafka/(broker_faults|tokens|topics|worker)",
@@ -132,7 +135,7 @@ SYSTEMS = [
     Part(
         "registry",
         Stage.SYSTEMS,
-        120,
+        110,
         integration("kafka", "formats::"),
         servers=["kafka", "registry"],
         paths="^connectors/src/(format|mapping)|/formats",
@@ -140,17 +143,17 @@ SYSTEMS = [
     Part(
         "lakes",
         Stage.SYSTEMS,
-        240,
+        290,
         integration("lakes"),
         servers=["kafka", "lake", "postgres", "postgres-18"],
         builds=[SQL_PROGRAMS],
         paths=LAKES,
     ),
-    Part("connector-suite", Stage.SYSTEMS, 180, integration("suite"), ["kafka", "lake", "postgres"], paths=CONNECTORS),
+    Part("connector-suite", Stage.SYSTEMS, 110, integration("suite"), ["kafka", "lake", "postgres"], paths=CONNECTORS),
     Part(
         "changes",
         Stage.SYSTEMS,
-        180,
+        220,
         integration("changes"),
         servers=["kafka", "registry", "postgres", "postgres-18", "debezium"],
         paths="^connectors/src/(kit|postgres|mapping|format|kafka/source)|/changes/|debezium|shop",
@@ -158,16 +161,16 @@ SYSTEMS = [
     Part(
         "azure",
         Stage.SYSTEMS,
-        60,
+        45,
         integration("connectors", "clouds::azure"),
         servers=["azure"],
         paths="object-storage|/checkpoint_storage/(bucket|object)|/clouds",
     ),
-    Part("load", Stage.SYSTEMS, 60, groups.LOAD, paths=PACE),
+    Part("load", Stage.SYSTEMS, 50, groups.LOAD, paths=PACE),
     Part(
         "backlog",
         Stage.SYSTEMS,
-        60,
+        70,
         integration("cluster", "backlog::"),
         servers=["kafka", "postgres"],
         paths="^connectors/src/(kafka|postgres)|memory|backlog",
@@ -175,29 +178,37 @@ SYSTEMS = [
 ]
 
 ALONE = [
-    Part("new-crates", Stage.ALONE, 150, groups.NEW_CRATES, paths=PACKAGING + "|compile_errors|rocksdb_command|/tidegate/rocksdb|tutorial", is_required=True),
+    Part(
+        "new-crates",
+        Stage.ALONE,
+        110,
+        groups.NEW_CRATES,
+        paths=PACKAGING + "|compile_errors|rocksdb_command|/tidegate/rocksdb|tutorial",
+        is_required=True,
+    ),
     Part("timeouts", Stage.ALONE, 120, groups.TIMEOUTS, ["kafka"], paths=PACE, threads=3),
     Part("timing", Stage.ALONE, 120, groups.TIMING, builds=[SQL_PROGRAMS], paths=PACE, threads=1),
 ]
 
-ALL_SERVERS = ["kafka", "lake", "postgres"]
+SERVERS = ["kafka", "postgres"]
+WITH_LAKE = [*SERVERS, "lake"]
 
 LONG = [
-    Part("long-handovers", Stage.SYSTEMS, 180, groups.LONG_HANDOVERS, ["kafka", "postgres"], paths=HANDOVERS, is_long=True),
-    Part("long-regions", Stage.SYSTEMS, 180, groups.LONG_REGIONS, ["kafka", "postgres"], paths=REGIONS, is_long=True),
-    Part("long-state", Stage.SYSTEMS, 120, groups.LONG_STATE, ["s3"], paths=STATE, is_long=True),
+    Part("long-handovers", Stage.SYSTEMS, 160, groups.LONG_HANDOVERS, SERVERS, paths=HANDOVERS, is_long=True),
+    Part("long-regions", Stage.SYSTEMS, 140, groups.LONG_REGIONS, SERVERS, paths=REGIONS, is_long=True),
+    Part("long-state", Stage.SYSTEMS, 100, groups.LONG_STATE, ["s3"], paths=STATE, is_long=True),
     Part(
         "long-jobs",
         Stage.SYSTEMS,
-        120,
+        60,
         groups.LONG_JOBS,
         paths="^engine/src/(exchange|operators|window)|^actors/src/remote|nexmark|flights",
         is_long=True,
     ),
-    Part("long-kafka", Stage.SYSTEMS, 120, groups.LONG_KAFKA, ["kafka"], paths="kafka", is_long=True),
-    Part("long-lakes", Stage.SYSTEMS, 180, groups.LONG_LAKES, ALL_SERVERS, [SQL_PROGRAMS], LAKES, is_long=True),
-    Part("benchmarks", Stage.SYSTEMS, 120, [Tests("benchmarks::*")], paths="/benchmarks/nexmark/", is_long=True),
-    Part("long-silence", Stage.ALONE, 180, groups.LONG_SILENCE, ALL_SERVERS, paths=CONNECTORS, is_long=True, threads=1),
+    Part("long-kafka", Stage.SYSTEMS, 80, groups.LONG_KAFKA, ["kafka"], paths="kafka", is_long=True),
+    Part("long-lakes", Stage.SYSTEMS, 100, groups.LONG_LAKES, WITH_LAKE, [SQL_PROGRAMS], LAKES, is_long=True),
+    Part("benchmarks", Stage.SYSTEMS, 25, [Tests("benchmarks::*")], paths="/benchmarks/nexmark/", is_long=True),
+    Part("long-silence", Stage.ALONE, 180, groups.LONG_SILENCE, WITH_LAKE, paths=CONNECTORS, is_long=True, threads=1),
     Part(
         "long-timing",
         Stage.ALONE,
