@@ -7,6 +7,7 @@
 
 pub use super::snapshot_builder::SnapshotBuilder;
 
+use super::by_reference::ByReference;
 use super::codec::{StateValue, decode, encode};
 use super::conversion::EntryCodec;
 use super::entry_type::Layout;
@@ -217,7 +218,11 @@ impl<'a> StateVisitor<'a> {
     }
 
     /// Visits keyed state.
-    pub fn keyed(&mut self, name: &str, state: &mut dyn CheckpointedState) -> Result {
+    pub fn keyed(&mut self, name: &str, state: &mut (impl CheckpointedState + ?Sized)) -> Result {
+        self.entries(name, &mut ByReference(state))
+    }
+
+    fn entries(&mut self, name: &str, state: &mut dyn CheckpointedState) -> Result {
         match &mut self.0 {
             Mode::StartSnapshot(builder) => builder.start_keyed(name, state),
             Mode::WriteSnapshot(builder, budget) => builder.save_keyed(name, state, *budget),
@@ -239,13 +244,13 @@ impl<'a> StateVisitor<'a> {
     }
 
     /// Visits a list whose elements are distributed round robin after a recovery.
-    pub fn list(&mut self, name: &str, state: &mut dyn CheckpointedList) -> Result {
-        self.elements(name, StateKind::List, state)
+    pub fn list(&mut self, name: &str, state: &mut (impl CheckpointedList + ?Sized)) -> Result {
+        self.elements(name, StateKind::List, &mut ByReference(state))
     }
 
     /// Visits a list of which each subtask gets the elements of all subtasks after a recovery.
-    pub fn union(&mut self, name: &str, state: &mut dyn CheckpointedList) -> Result {
-        self.elements(name, StateKind::Union, state)?;
+    pub fn union(&mut self, name: &str, state: &mut (impl CheckpointedList + ?Sized)) -> Result {
+        self.elements(name, StateKind::Union, &mut ByReference(state))?;
         if let Mode::Load(from) = &self.0 {
             from.warn_of_union(name);
         }
@@ -253,8 +258,12 @@ impl<'a> StateVisitor<'a> {
     }
 
     /// Visits a list that is the same in all subtasks.
-    pub fn broadcast(&mut self, name: &str, state: &mut dyn CheckpointedList) -> Result {
-        self.elements(name, StateKind::Broadcast, state)
+    pub fn broadcast(
+        &mut self,
+        name: &str,
+        state: &mut (impl CheckpointedList + ?Sized),
+    ) -> Result {
+        self.elements(name, StateKind::Broadcast, &mut ByReference(state))
     }
 
     /// Visits one value per subtask. After a recovery, each subtask gets all old values, combined
