@@ -15,6 +15,8 @@ struct Disk {
     files: BTreeMap<String, (Vec<u8>, Timestamp)>,
     now: i64,
     names: u64,
+    #[cfg(test)]
+    reads: u64,
     /// The remaining room in bytes; `None` if there is no limit.
     room: Option<u64>,
 }
@@ -40,6 +42,12 @@ impl MemoryStorage {
     /// Returns the paths of all files.
     pub fn paths(&self) -> Vec<String> {
         self.0.lock().files.keys().cloned().collect()
+    }
+
+    /// Returns the number of read requests since the last call.
+    #[cfg(test)]
+    pub(crate) fn take_reads(&self) -> u64 {
+        std::mem::take(&mut self.0.lock().reads)
     }
 
     fn use_room(
@@ -117,6 +125,11 @@ impl CheckpointStorage for MemoryStorage {
     }
 
     fn read(&self, path: &str, at_most: u64) -> Result<Vec<u8>, CheckpointError> {
+        #[cfg(test)]
+        {
+            self.0.lock().reads += 1;
+        }
+
         let disk = self.0.lock();
         match disk.files.get(path) {
             None => Err(CheckpointError::Missing { path: self.location(path) }),

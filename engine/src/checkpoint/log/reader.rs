@@ -17,6 +17,12 @@ use std::ops::Range;
 /// The most bytes of one request, unless a single key group is larger.
 const MAX_REQUEST_BYTES: u64 = if cfg!(test) { 256 } else { 4 << 20 };
 
+/// The size up to which a piece is read together with its successors. Alone, each would take three requests.
+const SMALL_PIECE_BYTES: u64 = if cfg!(test) { 128 } else { 64 << 10 };
+
+/// The bytes that a request after a small piece fetches. They are wasted if a large piece follows.
+const SMALL_PIECES_REQUEST_BYTES: u64 = 1 << 20;
+
 /// The files of a bucket whose first requests are made at the same time. Most have no more than one piece.
 const FILES_AT_ONCE: usize = 6;
 
@@ -101,6 +107,8 @@ struct PieceReader {
     groups: Range<u32>,
     /// `true` if a request may include other key groups and later pieces.
     reads_ahead: bool,
+    /// `true` if the present piece is small, so that the next ones probably are too.
+    has_small_piece: bool,
     /// The key groups of the present piece that are still to come, each with its place in the file.
     wanted: VecDeque<(PieceGroup, Range<u64>)>,
     /// The offset of the latest request, and its answer.
@@ -115,6 +123,7 @@ impl PieceReader {
             unread: pieces,
             groups,
             reads_ahead: false,
+            has_small_piece: false,
             wanted: VecDeque::new(),
             fetched_from: 0,
             fetched: Vec::new(),
@@ -173,6 +182,7 @@ impl PieceReader {
                 self.wanted.push_back((group, start..end));
             }
         }
+        self.has_small_piece = end - offset <= SMALL_PIECE_BYTES;
         self.unread.start = end;
         Ok(())
     }
@@ -193,6 +203,9 @@ impl PieceReader {
 
         let useful_until = match self.wanted.back() {
             _ if self.reads_ahead => self.unread.end,
+            _ if self.has_small_piece => {
+                self.unread.end.min(range.start.saturating_add(SMALL_PIECES_REQUEST_BYTES))
+            }
             Some((_, last)) => last.end.min(self.unread.end),
             None => range.end,
         };

@@ -124,6 +124,25 @@ fn a_checkpoint_costs_three_times_its_changes_and_the_log_stays_below_three_stat
 }
 
 #[test]
+fn a_rescale_reads_many_small_pieces_with_one_request() {
+    const PIECES: u64 = 100;
+    const SUBTASKS: u32 = 4;
+
+    let mut job = Job::new(0, LogLimits { min_piece_bytes: 0, ..LIMITS });
+    (0..500).for_each(|key| job.set_text(key, String::new()));
+    job.checkpoint().unwrap();
+    for piece in 0..PIECES {
+        job.set_text(0, piece.to_string());
+        job.checkpoint().unwrap();
+    }
+
+    job.storage.take_reads();
+    assert_eq!(job.restore(SUBTASKS, false).unwrap(), job.model);
+    let reads = job.storage.take_reads();
+    assert!(reads < PIECES * u64::from(SUBTASKS), "{reads}");
+}
+
+#[test]
 fn a_state_at_rest_costs_nothing_until_its_files_are_due_for_renewal() {
     let mut job = Job::new(100, LogLimits { checkpoints_per_renewal: 10, ..LIMITS });
     let first = job.checkpoint().unwrap().shared;
