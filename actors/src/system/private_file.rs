@@ -1,10 +1,11 @@
 //! Files and folders that only their user may read, such as tokens, logs and the cluster state.
 
 use rustix::fs::Mode;
-use std::fs::{self, DirBuilder, File, Metadata, OpenOptions, Permissions};
-use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::fs::{self, File, Metadata, OpenOptions, Permissions};
+use std::io;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
+use tidegate_engine::durable::{self, Access, folder_of};
 
 /// The permissions of the group and of all others.
 const OTHERS_MODE: u32 = 0o077;
@@ -15,7 +16,7 @@ const STICKY_MODE: u32 = 0o1000;
 /// Creates a folder that only this user may enter, with the folders above it. Folders that exist keep their
 /// permissions, as they may also have other files.
 pub fn create_missing_dirs(path: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(path)
+    durable::create_folder(path, Access::Private)
 }
 
 /// Creates a folder like [`create_missing_dirs`]. If it exists, other users lose their permissions for it.
@@ -121,7 +122,7 @@ pub fn open(path: &Path, options: &mut OpenOptions) -> io::Result<File> {
     Ok(file)
 }
 
-/// Writes a file atomically, and replaces an existing one. Only this user may read it.
+/// Writes a file atomically and durably, and replaces an existing one. Only this user may read it.
 ///
 /// ```
 /// use std::os::unix::fs::PermissionsExt;
@@ -135,16 +136,12 @@ pub fn open(path: &Path, options: &mut OpenOptions) -> io::Result<File> {
 /// # Ok::<(), std::io::Error>(())
 /// ```
 pub fn write(path: &Path, content: &[u8]) -> io::Result<()> {
-    if let Some(folder) = path.parent() {
-        create_missing_dirs(folder)?;
-    }
-
     // A new file is private from the start, unlike an existing one whose permissions change later.
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let new = path.with_file_name(format!("{name}.{}.new", std::process::id()));
-    let _ = fs::remove_file(&new);
+    durable::write_file(folder_of(path), content, Access::Private, |new| fs::rename(new, path))
+}
 
-    let mut out = open(&new, OpenOptions::new().write(true).create_new(true))?;
-    out.write_all(content)?;
-    fs::rename(new, path)
+/// Writes a file like [`write()`], but fails with [`io::ErrorKind::AlreadyExists`] instead of replacing one.
+pub fn write_new(path: &Path, content: &[u8]) -> io::Result<()> {
+    let name = |new: &Path| durable::name_once(new, path);
+    durable::write_file(folder_of(path), content, Access::Private, name)
 }

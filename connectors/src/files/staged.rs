@@ -245,6 +245,7 @@ impl SingleFileState {
             // The process may have died after the last commit, before it could report that.
             Err(_) if ended && path.is_file() => {
                 check_content(path, length, &tail)?;
+                sync_folder(folder_of(path))?;
                 return Ok(SingleFileState::Finished(length));
             }
             Err(_) => return Err(lost(&hidden, path)),
@@ -265,8 +266,12 @@ impl SingleFileState {
 fn replace_by_copy(path: &Path) -> Result {
     let copy = path.with_extension("copy");
     fs::copy(path, &copy)
-        .and_then(|_| fs::rename(&copy, path))
-        .map_err(|error| file_error("copy", path, &error))
+        .and_then(|_| File::open(&copy)?.sync_all())
+        .and_then(|()| fs::rename(&copy, path))
+        .map_err(|error| file_error("copy", path, &error))?;
+
+    // Later checkpoints need the bytes that are appended to the copy.
+    sync_folder(folder_of(path))
 }
 
 /// Writes a single file.

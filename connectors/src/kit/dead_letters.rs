@@ -16,11 +16,12 @@ pub(crate) use blocking::BlockingBadRecords;
 use skipped::SkippedInput;
 pub(crate) use skipped::SkippedInputs;
 use std::cell::LazyCell;
-use std::fs::{self, File};
-use std::io::{ErrorKind, Write as _};
+use std::fs::File;
+use std::io::{self, ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use tidegate_engine::build::OpenContext;
+use tidegate_engine::durable::{self, Access};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::location::{local_path, without_file_scheme};
 use tidegate_engine::observe::RejectionLog;
@@ -129,17 +130,24 @@ impl DeadLetters {
 fn open(path: &Path) -> Result<File> {
     local_path(path).map_err(Error::user)?;
 
-    let append = || File::options().create(true).append(true).open(path);
-    let opened = append().or_else(|error| match path.parent() {
-        Some(folder) if error.kind() == ErrorKind::NotFound => {
-            fs::create_dir_all(folder).and_then(|()| append())
-        }
-        _ => Err(error),
-    });
+    let opened = open_durably(path);
     opened.map_err(|error| {
         let path = path.display();
         Error::file(&error, format_args!("can't write dead letters to {path}: {error}"))
     })
+}
+
+/// Opens or creates a file, whose name then survives a loss of power, as the checkpoints that follow its letters do.
+fn open_durably(path: &Path) -> io::Result<File> {
+    let folder = durable::folder_of(path);
+    durable::create_folder(folder, Access::Shared)?;
+    let file = File::options().create(true).append(true).open(path)?;
+
+    match durable::sync_folder(folder) {
+        // A user may have the right to write a file, but not to read its folder.
+        Err(error) if error.kind() != ErrorKind::PermissionDenied => Err(error),
+        _ => Ok(file),
+    }
 }
 
 struct AppendFile {
@@ -150,7 +158,7 @@ struct AppendFile {
 
 impl AppendFile {
     #[cold]
-    fn write_failed(&self, error: &std::io::Error) -> Error {
+    fn write_failed(&self, error: &io::Error) -> Error {
         let path = self.path.display();
         let message = format_args!("can't write dead letters to {path}: {error}");
         Error::external(message).without_record()

@@ -29,6 +29,7 @@ const ENGINE: Layers = Layers {
         "location",
         "constants",
         "hash",
+        "durable",
         "memory",
         "checkpoint",
         "change",

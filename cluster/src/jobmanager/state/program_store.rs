@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use tidegate_actors::cluster_client::{SQL_PROGRAM_MARKER, artifact_hash};
 use tidegate_actors::private_file;
 use tidegate_actors::runner::random_id;
+use tidegate_engine::durable;
 use tidegate_engine::sync::Mutex;
 use tokio::io::AsyncWriteExt;
 
@@ -131,6 +132,11 @@ impl ProgramStore {
             }
 
             tokio::fs::rename(&partial, self.path(&found)?).await?;
+            // The cluster state names the program next.
+            let folder = self.folder.clone();
+            tokio::task::spawn_blocking(move || durable::sync_folder(&folder))
+                .await
+                .map_err(io::Error::other)??;
             Ok(found)
         };
 

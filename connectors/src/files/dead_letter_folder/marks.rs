@@ -5,9 +5,9 @@ use super::MARKS;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader, Write};
+use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use tidegate_engine::hash::random;
+use tidegate_engine::durable::{self, Access};
 
 /// The state of a letter that was marked.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,18 +99,10 @@ impl Marks {
     /// # Ok::<(), std::io::Error>(())
     /// ```
     pub fn add(&self, lines: &[u8]) -> io::Result<()> {
-        fs::create_dir_all(&self.folder)?;
-        let hidden = self.folder.join(format!(".{:016x}", random()));
-        let written = self.publish(&hidden, lines);
-        let removed = fs::remove_file(&hidden);
-        written.and(removed)
+        durable::write_file(&self.folder, lines, Access::Shared, |hidden| self.publish(hidden))
     }
 
-    fn publish(&self, hidden: &Path, lines: &[u8]) -> io::Result<()> {
-        let mut file = File::create(hidden)?;
-        file.write_all(lines)?;
-        file.sync_all()?;
-
+    fn publish(&self, hidden: &Path) -> io::Result<()> {
         loop {
             // Operators read the files in order, so a number must never appear after a larger one. A link, unlike a
             // rename, fails if another command was faster.

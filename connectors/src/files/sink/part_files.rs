@@ -6,7 +6,9 @@ use std::fs::{self, File, OpenOptions};
 use std::io::Write as _;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use tidegate_engine::error::{Error, Result, accept_unsupported_sync};
+use tidegate_engine::durable;
+pub(crate) use tidegate_engine::durable::folder_of;
+use tidegate_engine::error::{Error, Result};
 
 /// The output of one subtask.
 #[derive(Clone, Debug)]
@@ -103,8 +105,7 @@ pub(crate) fn is_at(file: &File, path: &Path) -> bool {
 /// Makes new and changed names in a folder survive a power failure.
 pub(crate) fn sync_folder(folder: &Path) -> Result {
     failpoint!("file_sink::before_sync_folder");
-    let synced = File::open(folder).and_then(|folder| folder.sync_all());
-    accept_unsupported_sync(synced).map_err(|error| file_error("sync", folder, &error))?;
+    durable::sync_folder(folder).map_err(|error| file_error("sync", folder, &error))?;
     failpoint!("file_sink::after_sync_folder");
     Ok(())
 }
@@ -187,14 +188,6 @@ impl Drop for PartFiles {
         if let Some(part_file) = self.open.take() {
             let _ = fs::remove_file(part_file.hidden);
         }
-    }
-}
-
-/// Returns the folder that contains a file.
-pub(crate) fn folder_of(path: &Path) -> &Path {
-    match path.parent() {
-        Some(parent) if parent != Path::new("") => parent,
-        _ => Path::new("."),
     }
 }
 

@@ -14,8 +14,8 @@ use crate::local_path::local_path;
 use clap::{Args, Subcommand};
 use host::Host;
 use instances::InstanceOptions;
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write};
+use std::fs;
+use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -233,20 +233,21 @@ pub struct StartArgs {
 
 /// Returns the token in a file. If the file is missing, creates it with a new token.
 pub(super) fn token_of(file: &Path) -> io::Result<String> {
-    match fs::read_to_string(file) {
-        Ok(token) if !token.trim().is_empty() => return Ok(token.trim().to_owned()),
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
+    if !file.try_exists()? {
+        match private_file::write_new(file, new_secret()?.as_bytes()) {
+            // Another process has written a token at the same moment.
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+            written => written?,
+        }
     }
 
-    let token = new_secret()?;
-    if let Some(folder) = file.parent() {
-        private_file::create_missing_dirs(folder)?;
+    match fs::read_to_string(file)?.trim() {
+        "" => Err(io::Error::other(format!(
+            "the token file {} is empty; put the cluster's token there, or delete the file to get a new one",
+            file.display()
+        ))),
+        token => Ok(token.to_owned()),
     }
-    // `create_new` fails if another process writes a token at the same moment.
-    let mut out = private_file::open(file, OpenOptions::new().write(true).create_new(true))?;
-    out.write_all(token.as_bytes())?;
-    Ok(token)
 }
 
 /// Denies other users access to files that earlier versions created in a folder. The user's own files there stay as they
@@ -476,5 +477,22 @@ pub(crate) fn run_cluster(command: &ClusterCommand) -> Result<String, String> {
         ClusterCommand::Init(arguments) => init::run(arguments),
         ClusterCommand::Start(arguments) => local::start(arguments),
         ClusterCommand::Stop(directory) => local::stop(&directory.path()?),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_is_created_once_and_an_empty_file_is_named() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let file = folder.path().join("cluster/token");
+        let token = token_of(&file).expect("it is created");
+        assert_eq!(token_of(&file).expect("it is read"), token);
+
+        fs::write(&file, "").expect("it is ours");
+        let error = token_of(&file).expect_err("it is empty").to_string();
+        assert!(error.contains("cluster/token is empty"), "{error}");
     }
 }
