@@ -51,6 +51,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "checkpoints of job {{ $labels.job_name }} fail: after a failure it would repeat much work"
+      - alert: TidegateCheckpointFileLost
+        expr: increase(tidegate_job_checkpoint_lost_files_total[10m]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "a file of the newest checkpoint of job {{ $labels.job_name }} was deleted or cut short"
+          description: The job saves that state again. Find the script or the bucket's rule that deletes its files.
       - alert: TidegateNoCheckpoint
         expr: >
           rate(tidegate_job_checkpoints_triggered_total[15m]) > 0

@@ -15,6 +15,7 @@ pub(crate) mod s3_mock;
 mod without_s3;
 
 pub use local::LocalStorage;
+pub(crate) use local::is_disk_full;
 pub use location::{CheckpointLocation, Location, check_not_stored_locally};
 #[cfg(feature = "s3")]
 pub use object::ObjectStorage;

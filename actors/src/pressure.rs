@@ -28,6 +28,7 @@ pub(crate) use backlog::BacklogWatch;
 pub use controller::{BackPressureController, PressureBoard};
 pub(crate) use diagnosis::diagnose_with_obstacle;
 pub use diagnosis::{Interval, blame_stage, diagnose};
+pub(crate) use failures::add_lost_file;
 pub use failures::{add_checkpoints, diagnose_end};
 pub use handle::BackPressureHandle;
 pub(crate) use late::LateWatch;

@@ -73,6 +73,8 @@ pub struct TriggerCheckpoint {
     pub log_limits: Option<LogLimits>,
     /// The size up to which a snapshot is sent with its acknowledgement, and stored in the metadata.
     pub max_embedded_bytes: u64,
+    /// The shared files that the storage has lost, and that the checkpoint must not name.
+    pub lost_files: Vec<String>,
     /// The time of the trigger.
     pub at: Timestamp,
     /// The marks that are in force.

@@ -406,17 +406,6 @@ impl CheckpointCopy<'_> {
         let registry = StorageRegistry::new(self.storage.clone());
         let kept: Vec<CheckpointId> = self.task.kept.iter().copied().map(CheckpointId).collect();
 
-        // One damaged metadata file would keep all copies from being deleted.
-        for listed in checkpoints(storage)? {
-            let is_old = listed.id.0 < self.task.checkpoint && !kept.contains(&listed.id);
-            if is_old && listed.kind == BarrierKind::Checkpoint && listed.complete {
-                let read = read_metadata(storage, &listed.folder);
-                if let Err(CheckpointError::Damaged { .. }) = read {
-                    retention::discard(storage, &listed.folder)?;
-                }
-            }
-        }
-
         let retention =
             Retention { retain: KEPT_COPIES, grace: Duration::ZERO, ..Retention::default() };
         retention::delete_subsumed_except(storage, &registry, &retention, Timestamp::MAX, &kept)?;

@@ -16,7 +16,7 @@ use crate::checkpoint::{RestoredJob, SavedParameters};
 use crate::copies::Copies;
 use crate::error::{Error, Result};
 use crate::graph::{JobGraph, OperatorId, SOURCE_KIND, TaskId};
-use crate::sink::{JobRun, OutputLock};
+use crate::sink::{JobRun, LockContext, OutputLock};
 use crate::stage::Head;
 use resumption::Resumption;
 use std::collections::{BTreeMap, HashMap};
@@ -32,7 +32,7 @@ pub type Factory = Arc<dyn Fn(&mut BuildContext) -> Result<Box<dyn Head>> + Send
 pub type Recovery = Arc<dyn Fn(&JobGraph, Option<&RestoredJob>) -> Result<Vec<u8>> + Send + Sync>;
 
 /// Locks the output of a sink for one run of the job.
-pub type Locking = Arc<dyn Fn(&JobGraph, &JobRun) -> Result<Option<OutputLock>> + Send + Sync>;
+pub type Locking = Arc<dyn Fn(&LockContext<'_>) -> Result<Option<OutputLock>> + Send + Sync>;
 
 /// A check that runs before the job starts.
 pub type Check = Arc<dyn Fn() -> Result + Send + Sync>;
@@ -160,11 +160,23 @@ impl Job {
 
     /// Locks the outputs of all sinks for one run of the job, or none of them.
     pub fn lock_outputs(&self, run: &JobRun) -> Result<Vec<OutputLock>> {
+        self.lock_outputs_with(run, false)
+    }
+
+    /// Locks the outputs like [`Job::lock_outputs`], and sets [`LockContext::misses_checkpoint`].
+    #[doc(hidden)]
+    pub fn lock_outputs_with(
+        &self,
+        run: &JobRun,
+        misses_checkpoint: bool,
+    ) -> Result<Vec<OutputLock>> {
         // An error drops these locks and so releases the outputs again.
         let mut locked = Vec::new();
         for (operator, lock) in &self.locks {
             let name = &self.operators[operator.0 as usize].name;
-            locked.extend(lock(&self.graph, run).map_err(|error| error.at(name))?);
+            let context =
+                LockContext::new(&self.graph, *operator, run).missing_checkpoint(misses_checkpoint);
+            locked.extend(lock(&context).map_err(|error| error.at(name))?);
         }
         Ok(locked)
     }

@@ -136,6 +136,18 @@ tests:
           - { labels: '{alertname="TidegateCheckpointsFail", job_name="orders"}', value: 1 }
           - { labels: '{alertname="TidegateNoCheckpoint", job_name="orders"}', value: 1 }
 
+  - name: a file that a checkpoint has lost
+    interval: 1m
+    input_series:
+      - { series: 'tidegate_jobmanager_leads', values: 1+0x50 }
+      - { series: 'tidegate_job_checkpoint_lost_files_total{job_name="orders"}', values: 0+0x45 1+0x5 }
+    promql_expr_test:
+      - *quiet
+      - expr: *firing
+        eval_time: 50m
+        exp_samples:
+          - { labels: '{alertname="TidegateCheckpointFileLost", job_name="orders"}', value: 1 }
+
   - name: a lost region, seen by a target that has the label region itself
     interval: 1m
     input_series:

@@ -17,9 +17,11 @@ use std::io::{self, BufWriter, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
-use tidegate_engine::checkpoint::storage::{METADATA, Make, Stored, has_content};
-use tidegate_engine::checkpoint::{CheckpointError, CheckpointStorage};
-use tidegate_engine::error::accept_unsupported_sync;
+use tidegate_engine::checkpoint::storage::{
+    CLAIMS, METADATA, Make, SHARED, Stored, has_content, join, parse_folder,
+};
+use tidegate_engine::checkpoint::{BarrierKind, CheckpointError, CheckpointStorage};
+use tidegate_engine::durable;
 use tidegate_engine::location::{split_url, without_file_scheme, without_login};
 use tidegate_engine::time::Timestamp;
 
@@ -31,6 +33,9 @@ const BUFFER_SIZE: usize = 32 << 10;
 
 /// The action in the errors of an append.
 const APPEND: &str = "append to";
+
+/// The advice for a full disk.
+const MAKE_ROOM: &str = "make room there, keep fewer checkpoints, or name another folder";
 
 /// A folder of the file system.
 #[derive(Clone, Debug)]
@@ -156,8 +161,7 @@ impl LocalStorage {
             })
         });
         if let Err(error) = stored {
-            // If this fails too, the file is deleted as an orphan later.
-            drop(fs::remove_file(&temporary));
+            undo_write(&temporary);
             return Err(error);
         }
 
@@ -208,8 +212,10 @@ impl LocalStorage {
                 folder => format!("{folder}/{name}"),
             };
 
-            // Symbolic links are ignored: checkpoints contain none.
-            let metadata = match entry.metadata() {
+            // A user may move these folders to another disk. Other links may lead to files that the job must not delete.
+            let follows_link = path == SHARED || path == CLAIMS;
+            let metadata = if follows_link { fs::metadata(entry.path()) } else { entry.metadata() };
+            let metadata = match metadata {
                 // The file was deleted after the folder was read.
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,
                 metadata => metadata.map_err(failed)?,
@@ -273,7 +279,7 @@ impl CheckpointStorage for LocalStorage {
             drop(fs::create_dir(folder));
         }
 
-        self.write_new(path, &full, make).inspect_err(|_| drop(fs::remove_file(&full)))
+        self.write_new(path, &full, make).inspect_err(|_| undo_write(&full))
     }
 
     fn can_append(&self) -> bool {
@@ -319,6 +325,13 @@ impl CheckpointStorage for LocalStorage {
         let unsynced =
             if full.ends_with(METADATA) { self.folders_of_checkpoint(&full) } else { Vec::new() };
         self.store(path, &mut |put| put(bytes), &unsynced, rename_once)
+    }
+
+    fn sync_checkpoint(&self, folder: &str) -> Result<(), CheckpointError> {
+        let path = join(folder, METADATA);
+        let full = self.full(&path)?;
+        let synced = self.folders_of_checkpoint(&full).into_iter().try_for_each(sync_folder);
+        synced.map_err(|error| self.failed("sync the folder of", &path, &error))
     }
 
     fn resolve_publication(&self, path: &str, bytes: &[u8]) -> Result<bool, CheckpointError> {
@@ -408,6 +421,23 @@ impl CheckpointStorage for LocalStorage {
     }
 }
 
+/// Deletes a file whose write has failed, and the folder of its checkpoint if that is empty: no listing would show it.
+fn undo_write(file: &Path) {
+    // If this fails too, the file is deleted as an orphan later.
+    drop(fs::remove_file(file));
+
+    let folder = durable::folder_of(file);
+    let parsed = folder.file_name().and_then(|name| parse_folder(name.to_str()?));
+    if matches!(parsed, Some((_, BarrierKind::Checkpoint))) {
+        drop(fs::remove_dir(folder));
+    }
+}
+
+/// Returns `true` if an operation has failed because its disk is full.
+pub(crate) fn is_disk_full(error: &CheckpointError) -> bool {
+    matches!(error, CheckpointError::Failed { advice, .. } if *advice == MAKE_ROOM)
+}
+
 /// Returns the advice for an error.
 fn advice(action: &str, kind: ErrorKind) -> &'static str {
     match kind {
@@ -418,9 +448,7 @@ fn advice(action: &str, kind: ErrorKind) -> &'static str {
             "if its file system can't append, set state.changelog.enabled to false"
         }
         ErrorKind::NotFound if action == APPEND => "let no other program delete files there",
-        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
-            "make room there, keep fewer checkpoints, or name another folder"
-        }
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => MAKE_ROOM,
         ErrorKind::FileTooLarge => "raise the limit on the size of files, or the parallelism",
         ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => {
             "let the job's user write there, or name another folder"
@@ -475,7 +503,7 @@ fn sync_file(file: &File) -> io::Result<()> {
 
 fn sync_folder(folder: &Path) -> io::Result<()> {
     may_fail!("storage::before_folder_sync");
-    accept_unsupported_sync(File::open(folder)?.sync_all())?;
+    durable::sync_folder(folder)?;
     may_fail!("storage::after_folder_sync");
     Ok(())
 }
@@ -487,20 +515,13 @@ fn rename(from: &Path, to: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Renames a file unless the new name is taken. A hard link checks and names in one step. File systems without hard
-/// links need two steps, between which another process could take the name.
+/// Renames a file unless the new name is taken.
 fn rename_once(from: &Path, to: &Path) -> io::Result<()> {
     may_fail!("storage::before_publish");
-    match fs::hard_link(from, to) {
-        Ok(()) => {
-            fail_point!("storage::between_publish");
-            // If this fails, the file is deleted as an orphan later.
-            drop(fs::remove_file(from));
-        }
-        Err(error) if error.kind() == ErrorKind::AlreadyExists => return Err(error),
-        Err(_) if to.exists() => return Err(io::Error::from(ErrorKind::AlreadyExists)),
-        Err(_) => fs::rename(from, to)?,
-    }
+    durable::name_once(from, to)?;
+    fail_point!("storage::between_publish");
+    // If the old name stays, it is deleted as an orphan later.
+    drop(fs::remove_file(from));
     fail_point!("storage::after_publish");
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! Settings of a job's recovery: the storage of its checkpoints, the state from which it starts, and its restart strategy.
 //! Also publishes, restores and deletes checkpoints.
 
+mod audit;
 mod deletion;
 mod export;
 mod logs;
@@ -19,21 +20,27 @@ pub use crate::checkpoint_storage::CheckpointLocation;
 use crate::checkpoints::handover::HandoverBoard;
 use crate::checkpoints::ledger::{CheckpointLedger, LedgerProgress};
 use crate::monitoring::journal::JobStatus;
+use audit::Audit;
 use deletion::Doomed;
 use export::Holds;
 use logs::LogWatch;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 use tidegate_engine::checkpoint::retention::{CheckpointRegistry, Retention, StorageRegistry};
 use tidegate_engine::checkpoint::storage::checkpoints;
 use tidegate_engine::checkpoint::{
     self as checkpoint, BarrierKind, CheckpointError, CheckpointId, CheckpointStorage,
     RestartStrategy, stopped,
 };
+use tidegate_engine::clock::Clock;
 use tidegate_engine::error::Error;
 use tidegate_engine::sync::Mutex;
 use tidegate_engine::time::Timestamp;
+
+/// The time between two audits of the newest checkpoint's files. Each takes one listing of the storage.
+const AUDIT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The state from which a job starts.
 #[derive(Clone, Debug, Default)]
@@ -98,6 +105,10 @@ pub struct Checkpointing {
     /// `true` if a checkpoint saves only the changes of large states. That is the default.
     pub logs_changes: bool,
     log_watch: Arc<Mutex<LogWatch>>,
+    /// The time between two checks that the files of the newest checkpoint still exist.
+    #[doc(hidden)]
+    pub audit_interval: Duration,
+    audit: Arc<Mutex<Audit>>,
     /// The grace periods of subsumed checkpoints and orphans. The number of retained checkpoints comes from
     /// [`CheckpointSettings::retained`](checkpoint::CheckpointSettings::retained) instead.
     pub retention: Retention,
@@ -129,8 +140,9 @@ pub struct Checkpointing {
 impl Checkpointing {
     /// Creates settings for checkpoints in `storage`, with the default restart strategy.
     pub fn new(storage: Arc<dyn CheckpointStorage>) -> Self {
+        let registry = StorageRegistry::new(storage.clone()).timed_by(|| Clock::System.monotonic());
         Checkpointing {
-            registry: Arc::new(StorageRegistry::new(storage.clone())),
+            registry: Arc::new(registry),
             doomed: Arc::default(),
             have_keys_moved: Arc::default(),
             deletion_lock: Arc::default(),
@@ -147,6 +159,8 @@ impl Checkpointing {
             restarts_regions: true,
             logs_changes: true,
             log_watch: Arc::default(),
+            audit_interval: AUDIT_INTERVAL,
+            audit: Arc::default(),
             only_restores: false,
             resumes: false,
             last_number: CheckpointId::default(),
@@ -206,6 +220,12 @@ impl Checkpointing {
             Restore::Latest => has_none(),
             Restore::Nothing => !self.resumes || has_none(),
         }
+    }
+
+    /// Returns `true` if the job was told to resume, and deletes no checkpoints after its end. If it has committed any output,
+    /// it must then have a checkpoint.
+    pub(crate) fn expects_checkpoint(&self) -> bool {
+        matches!(self.restore, Restore::Latest) && self.discard_after == DiscardAfter::default()
     }
 
     /// Returns the error for a storage that can't be read. A job that resumes retries, because the storage has worked before.

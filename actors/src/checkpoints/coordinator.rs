@@ -2,12 +2,13 @@
 //! [`tidegate_engine::checkpoint::Coordinator`], which makes all decisions.
 
 mod handover;
+mod upkeep;
 
 pub(crate) use handover::{BaseIsLoading, Content, EndHandover, Pause, SubtasksStarted, TakeBase};
 
 use crate::checkpoint_storage::CheckpointLocation;
 use crate::checkpoints::checkpointing::{Checkpointing, Published, TakenOver};
-use crate::checkpoints::fencing::{self, FencingToken};
+use crate::checkpoints::fencing::FencingToken;
 use crate::execution::supervisor::{AttemptNumber, Supervisor};
 use crate::monitoring::telemetry::CheckpointBoard;
 use crate::protocol::{
@@ -255,6 +256,7 @@ impl CheckpointCoordinator {
             marks: self.core.marks().to_vec(),
             log_limits: self.checkpointing.log_limits(barrier, interval),
             max_embedded_bytes: self.checkpointing.max_embedded_bytes(barrier, interval, subtasks),
+            lost_files: self.checkpointing.files_to_replace(),
         });
 
         failpoint!("coordinator::before_trigger");
@@ -340,12 +342,15 @@ impl CheckpointCoordinator {
         published: Published,
         ctx: &mut Context<Self>,
     ) {
-        let outcome = published.unwrap_or_else(|TakenOver| {
-            let error = fencing::taken_over();
+        let outcome = published.unwrap_or_else(|TakenOver(error)| {
             self.taken_over = true;
             self.supervisor.do_send(FailJob(error.clone()));
             Outcome::Failed(error.message().to_owned())
         });
+
+        if let (Outcome::Published, Some(metadata)) = (&outcome, self.published.get(&id)) {
+            self.checkpointing.note_complete(metadata);
+        }
         self.handle_event(Event::MetadataPublished { id, outcome }, ctx);
     }
 
@@ -385,7 +390,7 @@ impl CheckpointCoordinator {
         });
     }
 
-    /// Deletes subsumed checkpoints after the grace period. At most one deletion is planned at a time.
+    /// Forgets subsumed checkpoints, and deletes them after the grace period.
     fn delete_subsumed(&mut self, ids: &[CheckpointId], ctx: &mut Context<Self>) {
         // Both maps would grow with each checkpoint otherwise.
         self.targets.retain(|id, _| !ids.contains(id));
@@ -396,16 +401,7 @@ impl CheckpointCoordinator {
             self.targets.retain(|id, _| id > subsumed || self.published.contains_key(id));
         }
 
-        if std::mem::replace(&mut self.deletion_planned, true) {
-            return;
-        }
-        let grace = self.checkpointing.retention.grace;
-        ctx.run_later(grace, move |actor, ctx| {
-            let retain = actor.core.settings().retained;
-            let checkpointing = actor.checkpointing.clone();
-            let retired = tokio::task::spawn_blocking(move || checkpointing.retire(retain, grace));
-            ctx.spawn(wrap(retired, |actor, (), _| actor.deletion_planned = false));
-        });
+        self.plan_deletion(ctx);
     }
 
     fn reply(&mut self, request: RequestId, result: Result<CheckpointId, String>) {
@@ -446,6 +442,7 @@ impl Actor for CheckpointCoordinator {
 
     fn started(&mut self, ctx: &mut Self::Context) {
         self.set_timer(self.clock.monotonic(), ctx);
+        self.plan_audit(ctx);
     }
 }
 

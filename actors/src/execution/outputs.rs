@@ -71,11 +71,13 @@ pub(crate) fn lock(
             .is_none_or(Checkpointing::starts_without_checkpoint),
     };
 
+    let misses_checkpoint =
+        run.begins_anew && checkpointing.is_some_and(Checkpointing::expects_checkpoint);
     let restored = checkpointing
         .is_some_and(|c| matches!(c.restore, Restore::From(_)) || c.handover.start().is_some());
     let began = Instant::now();
     loop {
-        let locked = catch(|| job.lock_outputs(&run));
+        let locked = catch(|| job.lock_outputs_with(&run, misses_checkpoint));
         let held = matches!(&locked, Err(error) if error.kind() == ErrorKind::External);
         // Without a restore, another job holds the outputs, and it may run for days.
         if !held || !restored || began.elapsed() > LOCK_TIMEOUT || control.is_cancelled() {

@@ -12,7 +12,7 @@ use crate::monitoring::ranges::SubtaskRanges;
 use crate::monitoring::telemetry::Telemetry;
 use crate::pressure::{
     BacklogWatch, Bottleneck, Diagnosis, Interval, LateWatch, RejectionWatch, SteadyDiagnosis,
-    add_checkpoints, blame_stage, diagnose_end, diagnose_with_obstacle,
+    add_checkpoints, add_lost_file, blame_stage, diagnose_end, diagnose_with_obstacle,
 };
 use crate::system::memory_use::{cpu_time, idle_time, resident_bytes};
 use std::collections::HashMap;
@@ -222,7 +222,9 @@ impl Recorder {
         for (for_rust, replacement) in job.views().advice {
             found.advice = found.advice.replace(for_rust, replacement);
         }
-        if self.diagnosis.update(add_checkpoints(found, checkpoints), at) {
+        let found = add_checkpoints(found, checkpoints);
+        let found = add_lost_file(found, self.telemetry.checkpoints.recent_loss());
+        if self.diagnosis.update(found, at) {
             self.report_diagnosis(loses_records);
         }
 

@@ -23,6 +23,9 @@ use tidegate_engine::metrics::{
 use tidegate_engine::observe::{JobStats, SubtaskSnapshot};
 use tidegate_engine::sync::Mutex;
 
+/// The time for which a lost file stays in the diagnosis. It spans the gap between two audits.
+const LOSS_REPORT_TIME: Duration = Duration::from_secs(90);
+
 /// The history of a job's checkpoints over all attempts, for readers outside of actors. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct CheckpointBoard(Arc<Mutex<Shown>>);
@@ -35,6 +38,10 @@ struct Shown {
     export: Option<CheckpointExport>,
     /// The last time at which a subtask has reported that its snapshot advances.
     advanced: Option<Instant>,
+    /// The number of files that audits have found lost.
+    lost_files: u64,
+    /// The location of the latest one, and the time of the last audit that has missed it.
+    last_loss: Option<(String, Instant)>,
 }
 
 impl CheckpointBoard {
@@ -57,6 +64,21 @@ impl CheckpointBoard {
     /// Returns `true` if a large snapshot has advanced within this time.
     pub(crate) fn has_advanced_within(&self, time: Duration) -> bool {
         self.0.lock().advanced.is_some_and(|advanced| advanced.elapsed() < time)
+    }
+
+    /// Shows the result of an audit: the number of all lost files so far, and one that is lost now.
+    pub(crate) fn show_audit(&self, lost_files: u64, lost_now: Option<String>) {
+        let mut shown = self.0.lock();
+        shown.lost_files = lost_files;
+        if let Some(location) = lost_now {
+            shown.last_loss = Some((location, Instant::now()));
+        }
+    }
+
+    /// Returns the location of a checkpoint's file that a recent audit has found lost.
+    pub(crate) fn recent_loss(&self) -> Option<String> {
+        let (location, at) = self.0.lock().last_loss.clone()?;
+        (at.elapsed() < LOSS_REPORT_TIME).then_some(location)
     }
 
     /// Returns the checkpoints that other regions may copy.
@@ -258,7 +280,9 @@ impl Telemetry {
     fn of_checkpoints(&self) -> Vec<MetricSample> {
         let shown = self.checkpoints.latest();
         let counts = shown.counts;
+        let lost_files = self.checkpoints.0.lock().lost_files;
         let counted = [
+            ("checkpoint.lost_files", lost_files),
             ("checkpoints.triggered", counts.total),
             ("checkpoints.completed", counts.completed),
             ("checkpoints.failed", counts.failed),

@@ -69,3 +69,24 @@ pub fn add_checkpoints(found: Diagnosis, checkpoints: &CheckpointHistory) -> Dia
         ..Diagnosis::default()
     }
 }
+
+/// Adds a lost file of a checkpoint to a diagnosis.
+pub(crate) fn add_lost_file(found: Diagnosis, location: Option<String>) -> Diagnosis {
+    let Some(location) = location else {
+        return found;
+    };
+
+    let loss = format!("A file of a checkpoint was deleted or cut short: {location}.");
+    if found.problem {
+        return Diagnosis { text: format!("{} {loss}", found.text), ..found };
+    }
+
+    Diagnosis {
+        kind: Bottleneck::Checkpoints,
+        problem: true,
+        text: loss,
+        advice: "The job saves that state again by itself. Let no script or rule of a bucket delete files in its folder."
+            .to_owned(),
+        ..Diagnosis::default()
+    }
+}

@@ -11,7 +11,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidegate_engine::checkpoint::embedded::embed_snapshot;
-use tidegate_engine::checkpoint::incremental::{EarlyUpload, delete_files, upload_files};
+use tidegate_engine::checkpoint::incremental::{
+    EarlyUpload, delete_files, forget_uploads, upload_files,
+};
 use tidegate_engine::checkpoint::log::name_log_files;
 use tidegate_engine::checkpoint::progress::{self, Evidence, Listening};
 use tidegate_engine::checkpoint::retention::delete_aborted;
@@ -262,6 +264,7 @@ fn write(
         BarrierKind::Savepoint | BarrierKind::Stop => &savepoint_files,
     };
 
+    forget_uploads(snapshot, &order.lost_files);
     failpoint!("snapshots::before_shared");
     let fresh = upload_files(files, snapshot.barrier.id, snapshot)?;
     failpoint!("snapshots::after_shared");

@@ -14,6 +14,7 @@ pub use text::{TextOut, TextRows};
 use super::Encode;
 use super::source::objects::is_object;
 use super::source::plan::path_parameter;
+use crate::files::sink::lost_checkpoints;
 use crate::kit::bundle::{BundleWriter, COMMIT_TIMEOUT, Committer, Limits, Rows, Run};
 use folder::Folder;
 use parts::Parts;
@@ -140,6 +141,11 @@ impl Output {
 
     /// Fails before any sink changes its output. It takes no lock, because each attempt has other names.
     pub fn lock(&self, context: &LockContext<'_>) -> Result<Option<OutputLock>> {
+        if context.misses_checkpoint()
+            && let Some(part) = Folder::open(&self.path)?.first_part()?
+        {
+            return Err(lost_checkpoints(context, &part));
+        }
         if context.run().begins_anew && !self.overwrite {
             Folder::open(&self.path)?.expect_no_parts()?;
         }

@@ -23,9 +23,10 @@ use std::time::Duration;
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::checkpoint::StateParameters;
 use tidegate_engine::checkpoint::codec::{decode, encode};
+use tidegate_engine::durable::{self, Access};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::location::without_file_scheme;
-use tidegate_engine::sink::{JobRun, LockContext, OutputLock, RecoveryContext, Sink};
+use tidegate_engine::sink::{LockContext, OutputLock, RecoveryContext, Sink};
 use writer::{FileWriter, Rolling, RollingEncoder};
 
 #[cfg(feature = "s3")]
@@ -317,7 +318,8 @@ impl<E> FileSink<E> {
     }
 
     /// Fails if this run would delete finished parts that it may not.
-    fn spare_output(&self, run: &JobRun) -> Result {
+    fn spare_output(&self, context: &LockContext<'_>) -> Result {
+        let run = context.run();
         let path = self.path.display();
         for part_file in self.earlier_part_files()? {
             let name = part_file.file_name().unwrap_or_default().to_string_lossy();
@@ -327,6 +329,9 @@ impl<E> FileSink<E> {
             }
 
             // Other programs may rely on the parts that a checkpoint covers.
+            if is_checkpointed(&name) && context.misses_checkpoint() {
+                return Err(lost_checkpoints(context, &part_file.to_string_lossy()));
+            }
             if is_checkpointed(&name) && !self.overwrite {
                 return Err(Error::user(format_args!(
                     "{path} has output that the checkpoints of an earlier run have committed, such as '{name}': continue that \
@@ -437,7 +442,7 @@ impl<T: 'static, E: Encode<T>> Sink<T> for FileSink<E> {
             self.path.with_file_name(format!(".{name}.lock"))
         } else {
             // Check before anything changes, and before this run takes over from an earlier one.
-            self.spare_output(context.run())?;
+            self.spare_output(context)?;
             create_folder(&self.path, self.sync)?;
             self.path.join(FOLDER_LOCK)
         };
@@ -528,19 +533,18 @@ fn has_output(path: &Path) -> bool {
 
 /// Creates a folder and its missing ancestors. With `sync`, they survive a power failure.
 pub(super) fn create_folder(path: &Path, sync: bool) -> Result {
-    // The last ancestor of a relative path is empty, and doesn't exist as a path.
-    let missing: Vec<_> = path
-        .ancestors()
-        .take_while(|folder| !folder.as_os_str().is_empty() && !folder.exists())
-        .collect();
+    let created =
+        if sync { durable::create_folder(path, Access::Shared) } else { fs::create_dir_all(path) };
+    created.map_err(|error| file_error("create", path, &error))
+}
 
-    fs::create_dir_all(path).map_err(|error| file_error("create", path, &error))?;
-    if sync {
-        for folder in missing {
-            sync_folder(folder_of(folder))?;
-        }
-    }
-    Ok(())
+/// Returns the error for a job that should resume, and whose committed `part` has outlived its checkpoints.
+pub(super) fn lost_checkpoints(context: &LockContext<'_>, part: &str) -> Error {
+    let checkpoints = context.run().checkpoints.as_deref().unwrap_or_default();
+    Error::user(format_args!(
+        "could not resume: {checkpoints} has no checkpoint, but an earlier run has committed output, such as {part}; bring \
+         its checkpoints back, or empty the folder of the output to start from the beginning"
+    ))
 }
 
 fn check_parallelism(parallelism: u32, path: &Path) -> Result {

@@ -8,7 +8,7 @@ use crate::copies::{Mirror, Role};
 use crate::error::Result;
 use crate::graph::{JobGraph, OperatorId};
 use crate::job::{GraphRef, RegionBound};
-use crate::sink::{JobRun, LockContext, OutputLock, RecoveryContext, Sink};
+use crate::sink::{LockContext, OutputLock, RecoveryContext, Sink};
 use crate::source::Source;
 use std::any::Any;
 use std::marker::PhantomData;
@@ -87,7 +87,7 @@ pub(super) fn register_source(graph: &GraphRef, operator: OperatorId, source: Ar
         g.resumption.add_parameters(operator, traits.parameters);
 
         let runs = source.clone();
-        g.add_lock(operator, Arc::new(move |_, _| runs.begin_run()));
+        g.add_lock(operator, Arc::new(move |_| runs.begin_run()));
         let begins = source.clone();
         g.add_recovery(operator, Arc::new(move |_, _| begins.begin()));
         g.add_check(operator, Arc::new(move || source.check()));
@@ -171,9 +171,7 @@ pub(super) fn register_sink(graph: &GraphRef, operator: OperatorId, sink: Arc<dy
         g.add_check(operator, Arc::new(move || checked.check()));
 
         let locked = sink.clone();
-        let lock =
-            move |job: &JobGraph, run: &JobRun| locked.lock(&LockContext::new(job, operator, run));
-        g.add_lock(operator, Arc::new(lock));
+        g.add_lock(operator, Arc::new(move |context| locked.lock(context)));
 
         let recover = move |job: &JobGraph, from: Option<&RestoredJob>| {
             sink.recover(&RecoveryContext::new(job, operator, from))

@@ -99,6 +99,22 @@ impl PartialEq for Local {
 
 impl Eq for Local {}
 
+/// Tells the stores of a snapshot that the storage has lost these files, so that [`upload_files`] uploads them again.
+pub fn forget_uploads(image: &TaskStateSnapshot, lost: &[String]) {
+    if lost.is_empty() {
+        return;
+    }
+
+    let lost = lost.iter().map(String::as_str).collect();
+    for state in image.operators.iter().flat_map(|operator| &operator.states) {
+        if let StateData::Files(files) = &state.data
+            && let Some(local) = &files.local.0
+        {
+            local.stored().forget(&lost);
+        }
+    }
+}
+
 /// Uploads the files of a snapshot that the storage doesn't have yet, and makes the snapshot name all files. Returns the
 /// uploaded ones.
 pub fn upload_files(

@@ -23,8 +23,8 @@ use std::sync::Arc;
 const SMALL_FILE_BYTES: u64 = 64 << 10;
 /// The most bytes of all small files together.
 const MAX_SMALL_FILES_BYTES: u64 = 8 << 20;
-/// The files of logs that are verified at a time. Each has a chunk in memory.
-const VERIFIED_LOGS_AT_ONCE: usize = 4;
+/// The shared files that are verified at a time. Each has a chunk in memory.
+const VERIFIED_FILES_AT_ONCE: usize = 4;
 
 /// Selects a checkpoint of a storage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,15 +72,15 @@ pub fn load(
     load_with(storage, which, Reading::Whole, 0)
 }
 
-/// Verifies every byte of the subtasks' files and of their logs, but leaves keyed state in the storage unless it is small.
+/// Verifies every byte of all files of a checkpoint, but leaves keyed state in the storage unless it is small.
 pub fn load_verified(
     storage: &dyn CheckpointStorage,
     which: CheckpointSelector<'_>,
 ) -> Result<Loaded, CheckpointError> {
     let loaded = load_with(storage, which, Reading::VerifiedFiles, MAX_SMALL_FILES_BYTES)?;
-    let logs: Vec<_> = loaded.metadata.shared.iter().filter(|file| file.is_log()).collect();
-    transfer_all(storage, &logs, VERIFIED_LOGS_AT_ONCE, |log| {
-        verify_shared(storage, &log.path, log)
+    let Loaded { metadata, folder, .. } = &loaded;
+    transfer_all(storage, &metadata.shared, VERIFIED_FILES_AT_ONCE, |file| {
+        verify_shared(storage, &metadata.shared_path(folder, file), file)
     })?;
     Ok(loaded)
 }

@@ -61,6 +61,10 @@ impl CheckpointStorage for PrefixStorage {
         self.storage.publish(&self.full_path(path), bytes)
     }
 
+    fn sync_checkpoint(&self, folder: &str) -> Result<(), CheckpointError> {
+        self.storage.sync_checkpoint(&self.full_path(folder))
+    }
+
     fn resolve_publication(&self, path: &str, bytes: &[u8]) -> Result<bool, CheckpointError> {
         self.storage.resolve_publication(&self.full_path(path), bytes)
     }

@@ -4,6 +4,8 @@
 //! count would delete a needed file after one mistake. The rules:
 //!
 //! * The last `retain` complete checkpoints stay.
+//! * A checkpoint whose metadata can't be read doesn't count among them. Until it is subsumed, it keeps all shared files
+//!   up to its number.
 //! * A savepoint belongs to its user. It is never deleted, not even in part, and subsumes no
 //!   checkpoint.
 //! * A subsumed checkpoint is deleted after a short grace period: a user may have just chosen it, to
@@ -64,17 +66,14 @@ pub fn subsumed<'a>(
         recorded.iter().filter(|checkpoint| checkpoint.kind == BarrierKind::Checkpoint).collect();
     ours.sort_by_key(|checkpoint| checkpoint.id);
 
-    let retain = retention.retain.max(1);
-    let Some(first_kept) = ours.len().checked_sub(retain).filter(|old| *old > 0) else {
-        return Vec::new();
-    };
-    let (old, kept) = ours.split_at(first_kept);
-
     // A checkpoint is subsumed from the moment when `retain` newer ones are complete.
-    let newer = |at: usize| old.iter().chain(kept).skip(at + 1).take(retain);
-    let since = |at: usize| newer(at).map(|checkpoint| checkpoint.completed).max();
-    let due = |at: &usize| since(*at).is_some_and(|since| since + retention.grace <= now);
-    (0..old.len()).filter(due).map(|at| old[at]).collect()
+    let retain = retention.retain.max(1);
+    let is_due = |at: &usize| {
+        let newer = ours[at + 1..].iter().filter(|newer| newer.is_readable).take(retain);
+        let has_had_grace = |newer: &&&Recorded| newer.completed + retention.grace <= now;
+        newer.filter(has_had_grace).count() == retain
+    };
+    (0..ours.len()).filter(is_due).map(|at| ours[at]).collect()
 }
 
 /// Returns the files that these checkpoints need.
@@ -203,22 +202,26 @@ pub fn delete_subsumed_except(
     let recorded = registry.recorded()?;
     let mut old = subsumed(&recorded, retention, now);
     old.retain(|checkpoint| !held.contains(&checkpoint.id));
-    delete_checkpoints(storage, registry, &recorded, &old)
+    if old.is_empty() {
+        return Ok(DeletedFiles::default());
+    }
+    delete_checkpoints(storage, registry, &recorded, &old, storage.list("")?)
 }
 
 /// Deletes the `old` ones among the `recorded` checkpoints, the files that only they name, and spare files that have had their
 /// chance. Checkpoints may be published meanwhile, if the `old` ones no longer count as holders of their files.
+/// `files` is a listing of the storage that was made after `recorded`.
 pub fn delete_checkpoints(
     storage: &dyn CheckpointStorage,
     registry: &dyn CheckpointRegistry,
     recorded: &[Recorded],
     old: &[&Recorded],
+    mut files: Vec<Stored>,
 ) -> Result<DeletedFiles, CheckpointError> {
     if old.is_empty() {
         return Ok(DeletedFiles::default());
     }
 
-    let mut files = storage.list("")?;
     // Metadata first: a crash on the way leaves orphans, not a checkpoint without its files.
     old.iter().try_for_each(|checkpoint| registry.forget(checkpoint))?;
 

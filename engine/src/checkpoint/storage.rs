@@ -122,6 +122,11 @@ pub trait CheckpointStorage: Send + Sync {
     /// [`CheckpointError::Exists`] if the file exists.
     fn publish(&self, path: &str, bytes: &[u8]) -> Result<(), CheckpointError>;
 
+    /// Makes the checkpoint in `folder` survive a power loss. The process that published it may have died just before that.
+    fn sync_checkpoint(&self, _folder: &str) -> Result<(), CheckpointError> {
+        Ok(())
+    }
+
     /// Finds out after a failed [`CheckpointStorage::publish`] whether the file was written. Returns
     /// `false` if the file doesn't exist and never will. Fails with [`CheckpointError::Exists`] if
     /// the name has other content, and with another error while the outcome is unknown.

@@ -18,7 +18,7 @@ use super::storage::{CheckpointStorage, Put, shared_path};
 use super::transfers::transfer_all;
 use crate::sync::Mutex;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::File;
 use std::io::{Cursor, Read};
 use std::sync::Arc;
@@ -123,6 +123,15 @@ impl UploadedFiles {
     /// Forgets all files, so that the next checkpoint uploads its own.
     pub fn clear(&self) {
         *self.0.index.lock() = UploadedIndex::default();
+    }
+
+    /// Forgets the files at these paths of the storage, so that the next checkpoint uploads them again.
+    pub(super) fn forget(&self, paths: &BTreeSet<&str>) {
+        let index = &mut *self.0.index.lock();
+        let all = [&mut index.complete, &mut index.spare].into_iter();
+        for files in all.chain(index.under_way.values_mut()) {
+            files.retain(|_, shared| !paths.contains(shared.file.path.as_str()));
+        }
     }
 
     /// Returns the uploaded file for a local name, if the newest complete checkpoint holds it or a later one has uploaded it.

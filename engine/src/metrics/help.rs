@@ -45,6 +45,10 @@ const HELP: Descriptions = &[
         "job.checkpoint.last.pause.seconds",
         "Longest time for which a subtask stood still for the newest complete checkpoint.",
     ),
+    (
+        "job.checkpoint.lost_files",
+        "Files of the newest checkpoint that were found deleted or cut short.",
+    ),
     ("job.checkpoints.completed", "Checkpoints that were completed."),
     ("job.checkpoints.failed", "Checkpoints that failed or were aborted."),
     ("job.checkpoints.in_progress", "Checkpoints that are being taken now."),

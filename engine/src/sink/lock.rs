@@ -26,12 +26,23 @@ pub struct LockContext<'a> {
     job: &'a JobGraph,
     operator: OperatorId,
     run: &'a JobRun,
+    misses_checkpoint: bool,
 }
 
 impl<'a> LockContext<'a> {
     /// Creates the context for a sink of a job.
     pub fn new(job: &'a JobGraph, operator: OperatorId, run: &'a JobRun) -> Self {
-        LockContext { job, operator, run }
+        LockContext { job, operator, run, misses_checkpoint: false }
+    }
+
+    pub(crate) fn missing_checkpoint(self, misses_checkpoint: bool) -> Self {
+        LockContext { misses_checkpoint, ..self }
+    }
+
+    /// Returns `true` if the run was told to resume, and has found no checkpoint. If the sink's target has committed output,
+    /// the job's checkpoints are lost, and the sink should fail before it changes anything.
+    pub fn misses_checkpoint(&self) -> bool {
+        self.misses_checkpoint
     }
 
     /// Returns the job's name.

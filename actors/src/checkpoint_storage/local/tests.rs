@@ -45,6 +45,32 @@ fn a_folder_that_is_deleted_before_a_file_is_in_it_is_created_again() {
 }
 
 #[test]
+fn a_listing_follows_the_link_to_shared_files_and_no_other() {
+    let (folder, storage) = storage();
+    storage.write("job-id", &[]).expect("writes");
+    for name in ["shared", "chk-1"] {
+        let moved = folder.path().join(name);
+        fs::create_dir(&moved).expect("it is new");
+        std::os::unix::fs::symlink(moved, storage.root().join(name)).expect("it is new");
+        storage.write(&format!("{name}/a"), &[]).expect("writes");
+    }
+
+    assert_eq!(paths(&storage), ["job-id", "shared/a"]);
+    storage.delete("shared/a").expect("deletes");
+    assert!(storage.root().join("shared").is_symlink());
+}
+
+#[test]
+fn a_checkpoint_whose_first_write_fails_leaves_no_folder() {
+    let (_folder, storage) = storage();
+    let failure = || CheckpointError::Missing { path: "a state".to_owned() };
+
+    storage.write_unpublished("chk-1/a", &mut |_| Err(failure())).expect_err("it fails");
+    storage.write_stream("chk-2/a", &mut |_| Err(failure())).expect_err("it fails");
+    assert_eq!(fs::read_dir(storage.root()).expect("it exists").count(), 0);
+}
+
+#[test]
 fn only_the_first_writer_publishes() {
     let (_folder, storage) = storage();
     storage.publish("_metadata", b"first").expect("publishes");

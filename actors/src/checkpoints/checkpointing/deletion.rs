@@ -1,17 +1,17 @@
 //! Deletes the checkpoints and files that a job no longer needs. Publications never wait for that.
 
-use super::Checkpointing;
+use super::{Checkpointing, Restore};
 use crate::checkpoints::fencing::FencingToken;
 use crate::monitoring::journal::JobStatus;
 use crate::system::failpoints::failpoint;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tidegate_engine::checkpoint::retention::{
-    self, CheckpointRegistry, DeletedFiles, Recorded, Retention,
-};
+use tidegate_engine::checkpoint::retention::{self, CheckpointRegistry, Recorded, Retention};
+use tidegate_engine::checkpoint::storage::parse_folder;
 use tidegate_engine::checkpoint::{CheckpointError, CheckpointId, CheckpointMetadata};
 use tidegate_engine::clock::Clock;
 use tidegate_engine::error::Error;
+use tidegate_engine::time::Timestamp;
 
 /// The checkpoints that are being deleted.
 #[derive(Default)]
@@ -60,39 +60,64 @@ impl Checkpointing {
         true
     }
 
-    /// Deletes subsumed checkpoints whose grace period is over.
-    pub(crate) fn retire(&self, retain: u32, grace: Duration) {
+    /// Deletes subsumed checkpoints whose grace period is over. Returns `true` if others are still in theirs.
+    pub(crate) fn retire(&self, retain: u32, grace: Duration) -> bool {
         let retention = Retention { grace, ..self.retention(retain) };
 
         failpoint!("checkpointing::before_retire");
-        match self.delete_subsumed(&retention) {
-            Ok(gone) if !gone.checkpoints.is_empty() => tracing::debug!(
-                checkpoints = gone.checkpoints.len(),
-                bytes = gone.bytes(),
-                "deleted subsumed checkpoints"
-            ),
-            Ok(_) => {}
-            Err(error) => tracing::warn!("could not delete subsumed checkpoints: {error}"),
-        }
+        let has_more = self.delete_subsumed(&retention).unwrap_or_else(|error| {
+            tracing::warn!("could not delete subsumed checkpoints: {error}");
+            false
+        });
         failpoint!("checkpointing::after_retire");
+        has_more
     }
 
-    fn delete_subsumed(&self, retention: &Retention) -> Result<DeletedFiles, CheckpointError> {
+    fn delete_subsumed(&self, retention: &Retention) -> Result<bool, CheckpointError> {
         let _deleting = self.deletion_lock.lock();
         let recorded = self.registry.recorded()?;
-        recorded.last().map_or(Ok(()), |newest| self.check_logs(newest))?;
-        let mut old = retention::subsumed(&recorded, retention, Clock::System.now());
+        let mut old = retention::subsumed(&recorded, retention, Clock::System.monotonic());
+        let has_more = retention::subsumed(&recorded, retention, Timestamp::MAX).len() > old.len();
         let early_files = retention::early_files(&old);
 
         {
             let mut doomed = self.doomed.lock();
-            let held = self.holds.held();
+            let held = self.held();
             old.retain(|checkpoint| !held.contains(&checkpoint.id));
             let checkpoints = old.iter().map(|checkpoint| checkpoint.id).collect();
             *doomed = Doomed { checkpoints, early_files };
         }
+        if old.is_empty() {
+            return Ok(has_more);
+        }
 
-        retention::delete_checkpoints(&*self.storage, &*self.registry, &recorded, &old)
+        let stored = self.list_and_audit()?;
+        let gone = retention::delete_checkpoints(
+            &*self.storage,
+            &*self.registry,
+            &recorded,
+            &old,
+            stored,
+        )?;
+        tracing::debug!(
+            checkpoints = gone.checkpoints.len(),
+            bytes = gone.bytes(),
+            "deleted subsumed checkpoints"
+        );
+        Ok(has_more)
+    }
+
+    /// Returns the checkpoints that must stay although they may be subsumed. One is the checkpoint from which the next attempt
+    /// would start: a user may have gone back to an older one.
+    fn held(&self) -> Vec<CheckpointId> {
+        let named = match &self.restore {
+            Restore::From(named) => parse_folder(&named.folder).map(|(id, _)| id),
+            Restore::Nothing | Restore::Latest => None,
+        };
+
+        let mut held = self.holds.held();
+        held.extend(self.newest_complete().or(named));
+        held
     }
 
     /// Deletes files that belong to no checkpoint, such as those of crashed processes.

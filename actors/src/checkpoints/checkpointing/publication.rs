@@ -4,17 +4,22 @@
 use super::Checkpointing;
 use super::deletion::{Doomed, Remaining};
 use crate::checkpoint_storage::CheckpointLocation;
-use crate::checkpoints::fencing::FencingToken;
+use crate::checkpoints::fencing::{self, FencingToken};
 use crate::checkpoints::ledger::Recording;
 use crate::system::failpoints::failpoint;
 use tidegate_engine::checkpoint::storage::{METADATA, abort, join, publish_to};
 use tidegate_engine::checkpoint::{
     BarrierKind, CheckpointError, CheckpointId, CheckpointMetadata, Outcome, Stopped, retention,
 };
+use tidegate_engine::error::Error;
 
-/// The error after another process has taken over the job. See [`crate::checkpoints::fencing`].
+/// The error after this process has lost the right to complete checkpoints. See [`crate::checkpoints::fencing`].
 #[derive(Debug)]
-pub(crate) struct TakenOver;
+pub(crate) struct TakenOver(pub Error);
+
+fn taken_over() -> TakenOver {
+    TakenOver(fencing::taken_over())
+}
 
 /// The result of a publication.
 pub(crate) type Published = Result<Outcome, TakenOver>;
@@ -37,7 +42,7 @@ impl Checkpointing {
         failpoint!("checkpointing::before_publish");
         match token.is_fenced() {
             Ok(false) => {}
-            Ok(true) => return Err(TakenOver),
+            Ok(true) => return Err(taken_over()),
             // Nothing is written yet, so the checkpoint has certainly failed.
             Err(error) => return Ok(Outcome::Failed(error.to_string())),
         }
@@ -85,10 +90,18 @@ impl Checkpointing {
         let remaining = Remaining { registry: &*self.registry, doomed: &doomed.checkpoints };
         let lost =
             retention::missing_files(&*self.storage, &remaining, metadata, &doomed.early_files)?;
+        let Some(first) = lost.first() else { return Ok(None) };
+
         let count = lost.len();
-        Ok(lost.first().map(|first| {
-            format!("{count} of its files were deleted with the checkpoint that held them, {first} first")
-        }))
+        let reason = format!(
+            "{count} of its files were deleted with the checkpoint that held them, {first} first"
+        );
+        tracing::warn!(
+            checkpoint = metadata.id.0,
+            "{reason}; the next checkpoint saves that state again"
+        );
+        self.replace_files(lost);
+        Ok(Some(reason))
     }
 
     /// Finds out if a checkpoint was published, after an unknown outcome. Publishes it again if the first request may
@@ -101,7 +114,7 @@ impl Checkpointing {
     ) -> Published {
         let resolved = match token.is_fenced() {
             Ok(false) => self.resolve(target, metadata),
-            Ok(true) => return Err(TakenOver),
+            Ok(true) => return Err(taken_over()),
             Err(error) => Err(error),
         };
 
@@ -109,7 +122,7 @@ impl Checkpointing {
             Ok(Resolution::Published) => self.verify_ownership(target, metadata, token),
             Ok(Resolution::Failed(reason)) => Ok(Outcome::Failed(reason)),
             // Another process has published its own checkpoint under this number.
-            Err(CheckpointError::Exists { .. }) => Err(TakenOver),
+            Err(CheckpointError::Exists { .. }) => Err(taken_over()),
             Err(error) => {
                 tracing::warn!(checkpoint = metadata.id.0, "{error}");
                 Ok(Outcome::Unknown)
@@ -153,7 +166,7 @@ impl Checkpointing {
                 }
                 outcome => Ok(outcome),
             },
-            Ok(true) => Err(TakenOver),
+            Ok(true) => Err(taken_over()),
             Err(error) => {
                 tracing::warn!(checkpoint = metadata.id.0, "{error}");
                 Ok(Outcome::Unknown)
@@ -176,8 +189,11 @@ impl Checkpointing {
                 self.ledger_progress.set_recorded(id);
                 Ok(Outcome::Published)
             }
-            // Only a newer run can have recorded a newer checkpoint.
-            Recording::TakenOver | Recording::Older { .. } => Err(TakenOver),
+            Recording::TakenOver => Err(taken_over()),
+            Recording::Older { newest } => Err(TakenOver(Error::fenced(format_args!(
+                "could not complete checkpoint {id} in {location}: the cluster has recorded the later checkpoint {newest} of \
+                 this job; if no other run has taken over, bring that one back and start a new job from it with --restore PATH"
+            )))),
             Recording::Unknown => Ok(Outcome::Unknown),
         }
     }

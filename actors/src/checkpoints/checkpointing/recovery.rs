@@ -154,6 +154,7 @@ impl Checkpointing {
         job: &Job,
         readers: Readers,
     ) -> Result<Option<Restored>, Error> {
+        self.begin_audits(None);
         let mut restore = &self.restore;
         let mut newest_id = None;
         if self.takes_checkpoints() {
@@ -193,18 +194,15 @@ impl Checkpointing {
         };
 
         let non_restored = non_restored_operators(&loaded, job);
-        if !non_restored.is_empty() && !self.allow_non_restored_state {
-            return Err(Error::user(format_args!(
-                "checkpoint {} holds state of {}, which the job '{}' does not have; give operators the \
-                 uid that they had, which SQL makes of names and aliases, or drop that state with \
-                 --allow-non-restored-state",
-                loaded.metadata.id,
-                non_restored.join(", "),
-                job.name
-            )));
+        self.check_non_restored(&non_restored, loaded.metadata.id, job)?;
+
+        let metadata = loaded.metadata.clone();
+        let restored = self.prepare(loaded, storage);
+        if self.takes_checkpoints() {
+            self.sync(&restored.from)?;
+            self.begin_audits(restored.from.is_own.then_some(metadata));
         }
 
-        let restored = self.prepare(loaded, storage);
         let checkpoint = restored.job.id.0;
         let conflicts = job.find_conflicts(&restored.job);
         if !conflicts.is_empty() {
@@ -225,6 +223,33 @@ impl Checkpointing {
         }
         tracing::info!(job = job.name, checkpoint, "restored");
         Ok(Some(restored))
+    }
+
+    /// Fails if the job would drop state without the user's permission.
+    fn check_non_restored(
+        &self,
+        uids: &[String],
+        id: CheckpointId,
+        job: &Job,
+    ) -> Result<(), Error> {
+        if uids.is_empty() || self.allow_non_restored_state {
+            return Ok(());
+        }
+
+        Err(Error::user(format_args!(
+            "checkpoint {id} holds state of {}, which the job '{}' does not have; give operators the \
+             uid that they had, which SQL makes of names and aliases, or drop that state with \
+             --allow-non-restored-state",
+            uids.join(", "),
+            job.name
+        )))
+    }
+
+    /// Makes a checkpoint durable before sinks commit its output. The process that published it may not have got that far.
+    fn sync(&self, from: &RestoredFrom) -> Result<(), Error> {
+        // A savepoint in another storage has its record in the job's own folder.
+        let folder = if from.is_own { from.folder.as_str() } else { "" };
+        self.storage.sync_checkpoint(folder).map_err(|error| self.unreadable(error))
     }
 
     /// Fails if the first attempt would continue a job whose input has ended, although more input may exist.
@@ -264,13 +289,16 @@ impl Checkpointing {
         readers: Readers,
     ) -> Result<Option<Restored>, Error> {
         let newest = checkpoint::newest(&*self.storage).map_err(Error::user)?;
-        if newest.is_some_and(|newest| newest.id() >= first.next_id)
-            && let Some(loaded) = self.newest(readers)?
-        {
-            let id = loaded.metadata.id;
+        let is_of_this_run = newest.is_some_and(|newest| newest.id() >= first.next_id);
+        let loaded = if is_of_this_run { self.newest(readers)? } else { None };
+        self.check_not_older(loaded.as_ref().map(|loaded| loaded.metadata.id), first)?;
+
+        if let Some(loaded) = loaded {
+            let metadata = Arc::new(loaded.metadata.clone());
             let restored = self.prepare(loaded, &self.storage);
             // The checkpoint may be stored but not recorded. The attempt can't use an older one, as the ledger may have this one.
-            self.confirm(id, &restored.location.location())?;
+            self.confirm(metadata.id, &restored.location.location())?;
+            self.note_complete(&metadata);
             return Ok(Some(restored));
         }
 
@@ -287,6 +315,30 @@ impl Checkpointing {
             .load(&**storage, CheckpointSelector::Folder(folder), readers)
             .map_err(Error::user)?;
         Ok(Some(self.prepare(loaded, storage)))
+    }
+
+    /// Fails if the storage has lost the newest checkpoint of this run. `found` is the newest that it still has of this run.
+    fn check_not_older(
+        &self,
+        found: Option<CheckpointId>,
+        first: &FirstAttempt,
+    ) -> Result<(), Error> {
+        let complete = self.newest_complete().filter(|id| *id >= first.next_id);
+        let Some(id) = complete.filter(|id| Some(*id) > found) else {
+            return Ok(());
+        };
+
+        let location = self.storage.location(&checkpoint_folder(id));
+        let older = match found {
+            Some(older) => {
+                format!("--restore {}", self.storage.location(&checkpoint_folder(older)))
+            }
+            None => "--restore PATH".to_owned(),
+        };
+        Err(Error::user(format_args!(
+            "could not restart from checkpoint {id}: {location} is gone, and sinks have committed its output; bring it back \
+             and resume from it, or choose an older checkpoint with {older}, which repeats or loses output"
+        )))
     }
 
     /// Reads the index of a checkpoint that another run of the job has just taken. Nothing is claimed or recorded.

@@ -1,6 +1,7 @@
 //! The first two phases of an attempt: reads the checkpoint from which it starts, and lets sources and sinks recover.
 
 use super::Attempts;
+use crate::checkpoint_storage::is_disk_full;
 use crate::checkpoints::checkpointing::{Checkpointing, FirstAttempt, Readers, Restored};
 use crate::checkpoints::fencing::FencingToken;
 use crate::remote::AttemptPlan;
@@ -8,6 +9,7 @@ use crate::system::blocking::blocking;
 use crate::system::failpoints::failpoint;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 use tidegate_engine::build::Begun;
 use tidegate_engine::checkpoint::CheckpointId;
 use tidegate_engine::checkpoint::SavedParameters;
@@ -82,11 +84,8 @@ impl Attempts<'_> {
             let (restored, checkpoints) = match (checkpoints, &restores) {
                 (Some((checkpointing, retained)), _) => {
                     let (restored, setup) =
-                        read_checkpoint(&checkpointing, &job, ownership, readers)?;
-                    // One sweep for each process is enough, as most orphans come from earlier processes that died.
-                    if is_first {
-                        tokio::task::spawn_blocking(move || checkpointing.sweep(retained));
-                    }
+                        read_checkpoint(&checkpointing, &job, ownership, retained, readers)?;
+                    start_deletions(checkpointing, &setup, retained, is_first);
                     (restored, Some(setup))
                 }
                 // Without checkpoints the job needs no token, so the job that wrote them can continue.
@@ -111,19 +110,19 @@ fn read_checkpoint(
     checkpointing: &Checkpointing,
     job: &Job,
     ownership: Option<Ownership>,
+    retain: u32,
     readers: Readers,
 ) -> Result<(Option<Restored>, CheckpointSetup)> {
     // Older processes must be fenced before the newest checkpoint is read.
     let token = match &ownership {
         None => {
-            let token = FencingToken::acquire(checkpointing.storage.clone())
-                .map_err(|error| checkpointing.unreadable(error))?;
+            let token = acquire_token(checkpointing, retain)?;
             checkpointing.abort_unrecorded()?;
             Arc::new(token)
         }
-        // If a newer run owns the folder by now, this one would delete its files.
+        // If a newer run owns the folder by now, this one would start from its checkpoints.
         Some(ownership) => {
-            checkpointing.delete_spare_files(ownership.first.next_id, &ownership.token)?;
+            ownership.token.verify()?;
             ownership.token.clone()
         }
     };
@@ -131,7 +130,12 @@ fn read_checkpoint(
     let (next_id, retained) = checkpointing.numbers()?;
     let restored = match &ownership {
         None => checkpointing.restore_first(job, readers)?,
-        Some(ownership) => checkpointing.restore_again(&ownership.first, readers)?,
+        Some(ownership) => {
+            let restored = checkpointing.restore_again(&ownership.first, readers)?;
+            // Not earlier: the files of a checkpoint that has gone missing look spare, and its user may bring it back.
+            checkpointing.delete_spare_files(ownership.first.next_id, &ownership.token)?;
+            restored
+        }
     };
 
     // Sinks name their files by this number, so it must also exceed that of a savepoint in another folder.
@@ -147,6 +151,42 @@ fn read_checkpoint(
 
     let parameters = job.saved_parameters(restored.as_ref().map(|restored| &*restored.job));
     Ok((restored, CheckpointSetup { ownership, next_id, retained, parameters }))
+}
+
+/// Acquires the right to write the job's checkpoints. If the disk is too full for that, deletes subsumed ones first.
+fn acquire_token(checkpointing: &Checkpointing, retain: u32) -> Result<FencingToken> {
+    let acquire = || FencingToken::acquire(checkpointing.storage.clone());
+    let token = match acquire() {
+        Err(error) if is_disk_full(&error) => {
+            checkpointing.retire(retain, Duration::ZERO);
+            acquire()
+        }
+        token => token,
+    };
+    token.map_err(|error| checkpointing.unreadable(error))
+}
+
+/// Deletes in the background what earlier attempts and processes have left.
+fn start_deletions(
+    checkpointing: Checkpointing,
+    setup: &CheckpointSetup,
+    retain: u32,
+    is_first: bool,
+) {
+    // On a full disk, no checkpoint can complete and start this deletion. A new master may not know yet which checkpoints
+    // its cluster holds.
+    let knows_holds = !is_first || checkpointing.ledger.is_none();
+    let retires = knows_holds && setup.retained.len() > retain as usize;
+
+    tokio::task::spawn_blocking(move || {
+        if retires {
+            checkpointing.retire(retain, checkpointing.retention.grace);
+        }
+        // One sweep for each process is enough, as most orphans come from earlier processes that died.
+        if is_first {
+            checkpointing.sweep(retain);
+        }
+    });
 }
 
 /// Lets sources and sinks recover. Sinks commit the output that the checkpoint covers.

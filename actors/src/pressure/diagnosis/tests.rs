@@ -3,7 +3,9 @@
 use super::*;
 use crate::monitoring::figures::InputFigures;
 use crate::monitoring::journal::{EventKind, JobEvent, JobStatus};
-use crate::pressure::{Bottleneck, Bursts, SteadyDiagnosis, add_checkpoints, diagnose_end};
+use crate::pressure::{
+    Bottleneck, Bursts, SteadyDiagnosis, add_checkpoints, add_lost_file, diagnose_end,
+};
 use std::sync::Arc;
 use tidegate_engine::channel::EdgeKind;
 use tidegate_engine::checkpoint::CheckpointHistory;
@@ -375,6 +377,19 @@ fn failed_checkpoints_are_reported_until_one_is_complete() {
     let found = add_checkpoints(slow, &history(&["FAILED"]));
     let text = "'out' is slow. Checkpoints fail, too: the disk is full.";
     assert_eq!((found.kind, &*found.text), (Bottleneck::Outside, text));
+}
+
+#[test]
+fn a_lost_file_is_reported_beside_any_other_problem() {
+    let lost = || Some("/state/shared/7-ab".to_owned());
+    assert_eq!(add_lost_file(Diagnosis::default(), None), Diagnosis::default());
+
+    let found = add_lost_file(Diagnosis::default(), lost());
+    assert!(found.problem && found.text.ends_with("cut short: /state/shared/7-ab."), "{found:?}");
+
+    let failing = add_checkpoints(Diagnosis::default(), &history(&["FAILED"]));
+    let both = add_lost_file(failing.clone(), lost());
+    assert_eq!(both.text, format!("{} {}", failing.text, found.text));
 }
 
 #[test]

@@ -111,8 +111,12 @@ impl Folder {
         end_of_part(path).is_some() && !Path::new(path).iter().skip(levels).any(is_hidden)
     }
 
+    pub fn first_part(&self) -> Result<Option<String>> {
+        Ok(self.parts(1)?.pop())
+    }
+
     pub fn expect_no_parts(&self) -> Result {
-        let Some(part) = self.parts(1)?.pop() else {
+        let Some(part) = self.first_part()? else {
             return Ok(());
         };
         Err(Error::user(format_args!(

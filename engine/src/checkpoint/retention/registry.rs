@@ -5,7 +5,8 @@ use crate::checkpoint::base::BaseCheckpoint;
 use crate::checkpoint::error::CheckpointError;
 use crate::checkpoint::metadata::CheckpointMetadata;
 use crate::checkpoint::storage::{
-    ABORTED, CheckpointStorage, METADATA, checkpoints, join, publish_to, read_metadata,
+    ABORTED, CheckpointStorage, Listed, METADATA, SHARED, checkpoints, join, publish_to,
+    read_metadata, uploaded_for,
 };
 use crate::sync::Mutex;
 use crate::time::Timestamp;
@@ -26,6 +27,8 @@ pub struct Recorded {
     /// All files that the checkpoint needs, shared ones too. Paths are relative to the job's
     /// folder.
     pub files: BTreeSet<String>,
+    /// `false` if the metadata is damaged or too new. `files` then has all that it might name.
+    pub is_readable: bool,
 }
 
 impl Recorded {
@@ -44,6 +47,7 @@ impl Recorded {
             folder: folder.to_owned(),
             completed,
             files,
+            is_readable: true,
         }
     }
 }
@@ -71,20 +75,60 @@ pub trait CheckpointRegistry: Send + Sync {
 pub struct StorageRegistry {
     storage: Arc<dyn CheckpointStorage>,
     known: Mutex<BTreeMap<String, Recorded>>,
+    /// The clock that times publications; `None` if the storage's times count.
+    clock: Option<fn() -> Timestamp>,
 }
 
 impl StorageRegistry {
     /// Creates the registry of the job whose folder `storage` is.
     pub fn new(storage: Arc<dyn CheckpointStorage>) -> Self {
-        StorageRegistry { storage, known: Mutex::default() }
+        StorageRegistry { storage, known: Mutex::default(), clock: None }
+    }
+
+    /// Times the checkpoints that it records with this clock, as that of the storage may be wrong. All others count as old.
+    pub fn timed_by(self, clock: fn() -> Timestamp) -> Self {
+        StorageRegistry { clock: Some(clock), ..self }
+    }
+
+    /// Reads the record of a checkpoint; `None` if it was deleted after the listing.
+    fn read(&self, listed: &Listed) -> Result<Option<Recorded>, CheckpointError> {
+        match read_metadata(&*self.storage, &listed.folder) {
+            Ok(metadata) => Ok(Some(Recorded::of(&listed.folder, &metadata, Timestamp::MIN))),
+            Err(CheckpointError::Missing { .. }) => Ok(None),
+            // The next read may succeed.
+            Err(error @ CheckpointError::Failed { .. }) => Err(error),
+            Err(error) => {
+                let id = listed.id;
+                tracing::warn!("checkpoint {id} is ignored until newer ones replace it: {error}");
+                self.guess_record(listed).map(Some)
+            }
+        }
+    }
+
+    /// Returns the record of a checkpoint whose metadata can't be read.
+    fn guess_record(&self, listed: &Listed) -> Result<Recorded, CheckpointError> {
+        let mut stored = self.storage.list(SHARED)?;
+        stored.retain(|file| uploaded_for(&file.path).is_none_or(|id| id <= listed.id));
+        stored.extend(self.storage.list(&listed.folder)?);
+
+        Ok(Recorded {
+            id: listed.id,
+            kind: listed.kind,
+            folder: listed.folder.clone(),
+            completed: Timestamp::MIN,
+            files: stored.into_iter().map(|file| file.path).collect(),
+            is_readable: false,
+        })
     }
 }
 
 impl CheckpointRegistry for StorageRegistry {
     fn record(&self, folder: &str, metadata: &CheckpointMetadata) -> Result<(), CheckpointError> {
         publish_to(&*self.storage, folder, metadata)?;
-        // The metadata of a wide job has megabytes, and need not be read back. The listing tells its time.
-        self.known.lock().insert(folder.to_owned(), Recorded::of(folder, metadata, Timestamp::MIN));
+
+        // The metadata of a wide job has megabytes, and need not be read back.
+        let completed = self.clock.map_or(Timestamp::MIN, |clock| clock());
+        self.known.lock().insert(folder.to_owned(), Recorded::of(folder, metadata, completed));
         Ok(())
     }
 
@@ -100,13 +144,13 @@ impl CheckpointRegistry for StorageRegistry {
             }
 
             let recorded = match known.remove(&listed.folder) {
-                Some(recorded) => Recorded { completed: listed.modified, ..recorded },
-                None => match read_metadata(&*self.storage, &listed.folder) {
-                    // It was deleted after the listing.
-                    Err(CheckpointError::Missing { .. }) => continue,
-                    metadata => Recorded::of(&listed.folder, &metadata?, listed.modified),
-                },
+                Some(recorded) => Some(recorded),
+                None => self.read(&listed)?,
             };
+            let Some(mut recorded) = recorded else { continue };
+            if self.clock.is_none() {
+                recorded.completed = listed.modified;
+            }
             all.push(recorded);
         }
 

@@ -142,18 +142,47 @@ fn old_files_that_no_checkpoint_names_are_deleted_as_orphans() {
 }
 
 #[test]
-fn nothing_is_deleted_if_any_metadata_is_unreadable() {
+fn an_unreadable_checkpoint_keeps_all_that_it_might_name_until_it_is_subsumed() {
     let mut job = Job::new();
-    for id in 1..=4 {
-        job.take_checkpoint(id, BarrierKind::Checkpoint, &[id as u8]);
+    for id in 1..=3 {
+        job.take_checkpoint(id, BarrierKind::Checkpoint, &[]);
     }
+    let might_be_named = ["chk-3/state", "shared/2-ab", "shared/of_an_earlier_version"];
+    might_be_named.iter().chain(&["shared/4-cd"]).for_each(|path| job.write(path));
+    job.storage.damage("chk-3/_metadata", |bytes| bytes[50] ^= 1);
     job.advance_time(1000);
-    job.storage.damage("chk-2/_metadata", |bytes| bytes[50] ^= 1);
-    let now = Timestamp(job.now);
-    let before = job.storage.paths();
-    assert!(delete_subsumed(&*job.storage, &job.registry, &QUICK, now).is_err());
-    assert!(delete_orphans(&*job.storage, &job.registry, &QUICK, now, false).is_err());
-    assert_eq!(job.storage.paths(), before);
+    assert_eq!(job.delete_subsumed(), DeletedFiles::default(), "it replaces no other");
+    assert_eq!(job.delete_orphans(false), ["shared/4-cd"]);
+
+    job.take_checkpoint(4, BarrierKind::Checkpoint, &[]);
+    job.advance_time(1000);
+    assert_eq!(job.delete_subsumed().checkpoints, [CheckpointId(1)]);
+    assert!(might_be_named.iter().all(|path| job.has(path)));
+
+    job.take_checkpoint(5, BarrierKind::Checkpoint, &[]);
+    job.advance_time(1000);
+    assert_eq!(job.delete_subsumed().checkpoints, [2, 3].map(CheckpointId));
+    assert!(!might_be_named.iter().any(|path| job.has(path)));
+}
+
+#[test]
+fn the_grace_period_of_a_job_does_not_depend_on_the_clock_of_its_storage() {
+    const NOW: Timestamp = Timestamp(1_000_000);
+
+    for skew in [-120_000, 120_000] {
+        let storage = Arc::new(MemoryStorage::default());
+        storage.set_time(Timestamp(NOW.0 + skew));
+        let registry = StorageRegistry::new(storage.clone()).timed_by(|| NOW);
+        for id in 1..=3 {
+            let metadata =
+                CheckpointMetadata::new(CheckpointId(id), BarrierKind::Checkpoint, "job");
+            registry.record(&format!("chk-{id}"), &metadata).expect("publishes");
+        }
+
+        let delete = |now| delete_subsumed(&*storage, &registry, &QUICK, now).expect("deletes");
+        assert_eq!(delete(NOW).checkpoints, []);
+        assert_eq!(delete(NOW + QUICK.grace).checkpoints, [CheckpointId(1)]);
+    }
 }
 
 #[test]

@@ -52,8 +52,14 @@ impl World {
         let registry = self.registry();
         let recorded = registry.recorded().expect("it lists");
         let old: Vec<_> = recorded.iter().filter(|one| ids.contains(&one.id)).collect();
-        retention::delete_checkpoints(&*self.storage, &registry, &recorded, &old)
-            .expect("they can be deleted");
+        retention::delete_checkpoints(
+            &*self.storage,
+            &registry,
+            &recorded,
+            &old,
+            self.storage.list("").expect("it lists"),
+        )
+        .expect("they can be deleted");
     }
 
     /// Stores the logs of an image, on a disk that is sometimes full.
