@@ -14,7 +14,7 @@ pub use text::{TextOut, TextRows};
 use super::Encode;
 use super::source::objects::is_object;
 use super::source::plan::path_parameter;
-use crate::files::sink::lost_checkpoints;
+use crate::files::sink::no_checkpoint;
 use crate::kit::bundle::{BundleWriter, COMMIT_TIMEOUT, Committer, Limits, Rows, Run};
 use folder::Folder;
 use parts::Parts;
@@ -144,7 +144,7 @@ impl Output {
         if context.misses_checkpoint()
             && let Some(part) = Folder::open(&self.path)?.first_part()?
         {
-            return Err(lost_checkpoints(context, &part));
+            return Err(no_checkpoint(context, &part));
         }
         if context.run().begins_anew && !self.overwrite {
             Folder::open(&self.path)?.expect_no_parts()?;

@@ -11,6 +11,8 @@ use crate::kit::buffered_writer::BufferedWriter;
 use crate::kit::failpoints::failpoint;
 use crate::kit::writer_thread::WriterThread;
 use lock::FileLock;
+use lost_checkpoints::expect_no_later_part;
+pub(super) use lost_checkpoints::no_checkpoint;
 use part_files::{
     PartFiles, Target, file_error, folder_of, hidden, is_checkpointed, is_hidden, is_part_name,
     remove, sync_folder,
@@ -33,6 +35,7 @@ use writer::{FileWriter, Rolling, RollingEncoder};
 mod bundling;
 mod encodings;
 mod lock;
+mod lost_checkpoints;
 pub(crate) mod part_files;
 pub(crate) mod writer;
 
@@ -330,7 +333,7 @@ impl<E> FileSink<E> {
 
             // Other programs may rely on the parts that a checkpoint covers.
             if is_checkpointed(&name) && context.misses_checkpoint() {
-                return Err(lost_checkpoints(context, &part_file.to_string_lossy()));
+                return Err(no_checkpoint(context, &part_file.to_string_lossy()));
             }
             if is_checkpointed(&name) && !self.overwrite {
                 return Err(Error::user(format_args!(
@@ -455,16 +458,21 @@ impl<T: 'static, E: Encode<T>> Sink<T> for FileSink<E> {
 
     fn recover_in(
         &self,
-        _context: &RecoveryContext<'_>,
+        context: &RecoveryContext<'_>,
         committables: Option<Vec<Vec<u8>>>,
     ) -> Result<Vec<u8>> {
         #[cfg(feature = "s3")]
         if let Some(sink) = self.in_bucket() {
-            return sink.recover_in(_context, committables);
+            return sink.recover_in(context, committables);
         }
 
         let format = self.encode.begin_attempt()?;
         if !self.single {
+            if let Some(restored) = context.restored_from().filter(|_| context.is_presumed_newest())
+            {
+                let covered = committables.as_deref().unwrap_or_default();
+                expect_no_later_part(&self.earlier_part_files()?, restored, covered)?;
+            }
             self.recover_parts(committables)?;
             return encode(&(SingleFileState::New, format));
         }
@@ -536,15 +544,6 @@ pub(super) fn create_folder(path: &Path, sync: bool) -> Result {
     let created =
         if sync { durable::create_folder(path, Access::Shared) } else { fs::create_dir_all(path) };
     created.map_err(|error| file_error("create", path, &error))
-}
-
-/// Returns the error for a job that should resume, and whose committed `part` has outlived its checkpoints.
-pub(super) fn lost_checkpoints(context: &LockContext<'_>, part: &str) -> Error {
-    let checkpoints = context.run().checkpoints.as_deref().unwrap_or_default();
-    Error::user(format_args!(
-        "could not resume: {checkpoints} has no checkpoint, but an earlier run has committed output, such as {part}; bring \
-         its checkpoints back, or empty the folder of the output to start from the beginning"
-    ))
 }
 
 fn check_parallelism(parallelism: u32, path: &Path) -> Result {

@@ -45,6 +45,8 @@ pub struct RestoredJob {
     placement: KeyPlacement,
     /// `true` if the job resumes from this checkpoint because it has lost its region.
     is_failover: bool,
+    /// `true` if only the listing of its folder says that the job has no later checkpoint.
+    is_presumed_newest: bool,
     /// The checkpoint from which some tables come, if this one has only their changes.
     pub(super) base: Option<CheckpointId>,
     /// The parameters of the operators by uid; `None` if an earlier version took the checkpoint.
@@ -82,6 +84,17 @@ impl RestoredJob {
     /// Returns `true` if the job has lost its region. Output of later checkpoints may be committed already.
     pub fn is_failover(&self) -> bool {
         self.is_failover
+    }
+
+    /// Sets if only the listing of its folder says that the job has no later checkpoint.
+    #[doc(hidden)]
+    pub fn presumed_newest(mut self, is_presumed_newest: bool) -> Self {
+        self.is_presumed_newest = is_presumed_newest;
+        self
+    }
+
+    pub(crate) fn is_presumed_newest(&self) -> bool {
+        self.is_presumed_newest
     }
 
     /// Sets the storage of incremental snapshots and large files.

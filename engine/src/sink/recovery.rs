@@ -47,6 +47,12 @@ impl<'a> RecoveryContext<'a> {
         self.from.is_some_and(RestoredJob::is_failover)
     }
 
+    /// Returns `true` if nobody has chosen the checkpoint, and it is merely the newest in its folder. If the sink's target has
+    /// output from after it, a later checkpoint is lost, and the sink should fail before it changes anything.
+    pub fn is_presumed_newest(&self) -> bool {
+        self.from.is_some_and(RestoredJob::is_presumed_newest)
+    }
+
     /// Returns the checkpoint settings; `None` if the job takes no checkpoints.
     pub fn checkpoints(&self) -> Option<&CheckpointSettings> {
         self.job.settings.checkpoints.as_ref()

@@ -384,8 +384,11 @@ impl Checkpointing {
 
         let is_failover =
             self.copy.is_some_and(|copy| copy.is_failover && copy.id == loaded.metadata.id);
-        let job = Arc::new(restore_job(loaded.job, storage, &from).after_failover(is_failover));
-        Restored { job, from, location }
+        let is_presumed_newest = matches!(self.restore, Restore::Latest) && self.ledger.is_none();
+        let job = restore_job(loaded.job, storage, &from)
+            .after_failover(is_failover)
+            .presumed_newest(is_presumed_newest);
+        Restored { job: Arc::new(job), from, location }
     }
 
     /// Loads the newest complete checkpoint; `None` if there is none.
