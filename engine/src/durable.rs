@@ -40,14 +40,28 @@ pub fn sync_folder(folder: &Path) -> io::Result<()> {
     accept_unsupported_sync(File::open(folder)?.sync_all())
 }
 
-/// Creates a folder and its missing ancestors, and makes their names durable.
+/// Creates a folder and its missing ancestors, and makes their names durable. So it does if the folder exists: the process that
+/// has created it may have died before its sync.
 pub fn create_folder(path: &Path, access: Access) -> io::Result<()> {
     // The last ancestor of a relative path is empty, and doesn't exist as a path.
-    let is_missing = |folder: &&Path| !folder.as_os_str().is_empty() && !folder.exists();
-    let missing: Vec<&Path> = path.ancestors().take_while(is_missing).collect();
+    if path.as_os_str().is_empty() {
+        return Ok(());
+    }
 
-    DirBuilder::new().recursive(true).mode(access.restrict(0o777)).create(path)?;
-    missing.into_iter().try_for_each(|folder| sync_folder(folder_of(folder)))
+    // One level after the other, so that only the last folder that exists can lack its sync.
+    if !path.is_dir() {
+        path.parent().map_or(Ok(()), |parent| create_folder(parent, access))?;
+        DirBuilder::new().recursive(true).mode(access.restrict(0o777)).create(path)?;
+    }
+    sync_name(path)
+}
+
+/// Makes the name of a file or folder durable, unless this user may not read the folder that contains it.
+pub fn sync_name(path: &Path) -> io::Result<()> {
+    match sync_folder(folder_of(path)) {
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(()),
+        synced => synced,
+    }
 }
 
 /// Writes a small file in `folder`, so that a loss of power leaves all of it or nothing. It has a hidden name at first, and

@@ -21,7 +21,7 @@ use tidegate_engine::checkpoint::storage::{
     CLAIMS, METADATA, Make, SHARED, Stored, has_content, join, parse_folder,
 };
 use tidegate_engine::checkpoint::{BarrierKind, CheckpointError, CheckpointStorage};
-use tidegate_engine::durable;
+use tidegate_engine::durable::{self, Access};
 use tidegate_engine::location::{split_url, without_file_scheme, without_login};
 use tidegate_engine::time::Timestamp;
 
@@ -330,7 +330,8 @@ impl CheckpointStorage for LocalStorage {
     fn sync_checkpoint(&self, folder: &str) -> Result<(), CheckpointError> {
         let path = join(folder, METADATA);
         let full = self.full(&path)?;
-        let synced = self.folders_of_checkpoint(&full).into_iter().try_for_each(sync_folder);
+        let synced = durable::create_folder(&self.root, Access::Shared)
+            .and_then(|()| self.folders_of_checkpoint(&full).into_iter().try_for_each(sync_folder));
         synced.map_err(|error| self.failed("sync the folder of", &path, &error))
     }
 

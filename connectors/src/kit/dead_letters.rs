@@ -17,7 +17,7 @@ use skipped::SkippedInput;
 pub(crate) use skipped::SkippedInputs;
 use std::cell::LazyCell;
 use std::fs::File;
-use std::io::{self, ErrorKind, Write as _};
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use tidegate_engine::build::OpenContext;
@@ -139,15 +139,10 @@ fn open(path: &Path) -> Result<File> {
 
 /// Opens or creates a file, whose name then survives a loss of power, as the checkpoints that follow its letters do.
 fn open_durably(path: &Path) -> io::Result<File> {
-    let folder = durable::folder_of(path);
-    durable::create_folder(folder, Access::Shared)?;
+    durable::create_folder(durable::folder_of(path), Access::Shared)?;
     let file = File::options().create(true).append(true).open(path)?;
-
-    match durable::sync_folder(folder) {
-        // A user may have the right to write a file, but not to read its folder.
-        Err(error) if error.kind() != ErrorKind::PermissionDenied => Err(error),
-        _ => Ok(file),
-    }
+    durable::sync_name(path)?;
+    Ok(file)
 }
 
 struct AppendFile {

@@ -122,7 +122,8 @@ pub trait CheckpointStorage: Send + Sync {
     /// [`CheckpointError::Exists`] if the file exists.
     fn publish(&self, path: &str, bytes: &[u8]) -> Result<(), CheckpointError>;
 
-    /// Makes the checkpoint in `folder` survive a power loss. The process that published it may have died just before that.
+    /// Makes the checkpoint in `folder` survive a power loss, or with an empty `folder` the storage's own one. The process that
+    /// created it may have died just before that.
     fn sync_checkpoint(&self, _folder: &str) -> Result<(), CheckpointError> {
         Ok(())
     }

@@ -8,7 +8,8 @@ use tidegate_engine::checkpoint::retention::{self, CheckpointRegistry, StorageRe
 use tidegate_engine::checkpoint::storage::{SHARED, read_metadata};
 use tidegate_engine::checkpoint::{
     self, BarrierKind, CheckpointError, CheckpointId, CheckpointMetadata, CheckpointSelector,
-    Event, Outcome, Phase, Publication, Stopped, SubtaskFile, SubtaskRef, TaskStateSnapshot,
+    CheckpointStorage, Event, Outcome, Phase, Publication, Stopped, SubtaskFile, SubtaskRef,
+    TaskStateSnapshot,
 };
 
 impl World {
