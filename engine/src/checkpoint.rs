@@ -93,7 +93,7 @@ pub use protocol::{
     Action, Event, Outcome, Phase, Publication, RequestId, SavepointKind, SubtaskRef,
 };
 pub use restart::{Decision, ExponentialDelay, RestartPolicy, RestartStrategy};
-pub use restore::{KeyPlacement, RestoredJob, RestoredOperator, SavedGroups};
+pub use restore::{KeyPlacement, Renames, RestoredJob, RestoredOperator, SavedGroups};
 pub use schema::stored_name;
 pub use settings::CheckpointSettings;
 pub use snapshot::{OperatorSnapshot, StateData, StateKind, StateSnapshot, TaskStateSnapshot};

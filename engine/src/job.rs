@@ -4,10 +4,13 @@
 //! [`Job`], in which every parallelism is known. The runner makes a deployment of that.
 
 mod builder;
+mod parts;
 mod resumption;
 mod views;
 
+pub(crate) use builder::Owner;
 pub use builder::{GraphBuilder, GraphRef};
+pub use parts::MatchedParts;
 pub use views::{LetterChoice, LetterStore, StateView, Views};
 
 use crate::build::{Begun, BuildContext};
@@ -18,6 +21,7 @@ use crate::error::{Error, Result};
 use crate::graph::{JobGraph, OperatorId, SOURCE_KIND, TaskId};
 use crate::sink::{JobRun, LockContext, OutputLock};
 use crate::stage::Head;
+use parts::Part;
 use resumption::Resumption;
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -58,6 +62,7 @@ pub struct Job {
     bound: Vec<(OperatorId, RegionBound)>,
     has_exclusive_source: bool,
     resumption: Resumption,
+    parts: Vec<Part>,
     views: Arc<Views>,
     copies: Arc<Copies>,
     /// The job as an earlier version has planned it, if that differs.
@@ -107,7 +112,19 @@ impl Job {
         &self,
         restored: Option<&RestoredJob>,
     ) -> BTreeMap<String, SavedParameters> {
-        self.resumption.to_saved(&self.graph, restored)
+        let mut saved = self.resumption.to_saved(&self.graph, restored);
+        parts::record_full_ids(&self.parts, &self.graph, &mut saved);
+        saved
+    }
+
+    /// Finds the saved state of the operators to which users give no id. All else expects a checkpoint that is
+    /// [renamed](RestoredJob::renamed) accordingly.
+    #[doc(hidden)]
+    pub fn match_parts(&self, restored: &RestoredJob) -> MatchedParts {
+        if self.parts.is_empty() {
+            return MatchedParts::default();
+        }
+        parts::match_parts(&self.parts, &self.graph, restored)
     }
 
     /// Describes the results that a job without conflicts drops, or starts late, if it resumes from a checkpoint.

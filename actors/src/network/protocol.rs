@@ -16,7 +16,9 @@ use tidegate_engine::checkpoint::codec::{decode, encode_into};
 use tidegate_engine::checkpoint::log::LogLimits;
 use tidegate_engine::checkpoint::lookup::{StateAnswer, StateQuery};
 use tidegate_engine::checkpoint::marks::Round;
-use tidegate_engine::checkpoint::{HandoverNotice, KeyPlacement, Notice, Rehearsal, SavedGroups};
+use tidegate_engine::checkpoint::{
+    HandoverNotice, KeyPlacement, Notice, Rehearsal, Renames, SavedGroups,
+};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::graph::{JobGraph, TaskId};
 use tidegate_engine::metrics::MetricSample;
@@ -117,12 +119,15 @@ pub(crate) struct RestoredFrom {
     pub rewind: Option<Timestamp>,
     /// The checkpoint to suggest if this one is damaged.
     pub older: Option<String>,
+    /// The ids that the job has for the saved state, where they differ.
+    pub renames: Renames,
 }
 
 /// The state with which the subtasks of one worker start.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct WorkerState {
     pub from: RestoredFrom,
+    /// The key groups that the worker needs, by the ids in the checkpoint.
     pub groups: SavedGroups,
     /// The part that the master has read for this worker, compressed. `None` if that is too large: the worker then reads it again.
     pub share: Option<Vec<u8>>,

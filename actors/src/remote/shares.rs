@@ -36,6 +36,8 @@ impl WorkerState {
             // Each old subtask repeats the names and types of its states.
             .and_then(|bytes| snap::raw::Encoder::new().compress_vec(&bytes).ok())
             .filter(|bytes| bytes.len() <= max_bytes);
+        let saved_uid = |uid: &str| restored.job.saved_uid(uid).to_owned();
+        let groups = groups.into_iter().map(|(uid, groups)| (saved_uid(&uid), groups)).collect();
         WorkerState { from: restored.from.clone(), groups, share }
     }
 
@@ -44,7 +46,8 @@ impl WorkerState {
         let Some(share) = &self.share else {
             // The master has verified the rest of the files.
             let folder = CheckpointSelector::Folder(&self.from.folder);
-            return Ok(load_share(storage, folder, &self.groups).map_err(Error::user)?.job);
+            let loaded = load_share(storage, folder, &self.groups).map_err(Error::user)?;
+            return Ok(loaded.job.renamed(&self.from.renames));
         };
 
         decode(&snap::raw::Decoder::new().decompress_vec(share).map_err(Error::internal)?)

@@ -135,11 +135,12 @@ impl DeadLetterFolder {
         let tag = SideOutput::new("dead letters");
         let returned = Returned::new(self.path.clone());
         let stream = stream.install("marked letters", returned);
+        let reader = stream.last_operator();
         let (stream, letters) = operators(stream, &tag).side_output(&tag);
         let sink = LetterSink::new(&self.path, self.is_in_all_regions);
-        letters.sink("dead letters", sink);
+        let writer = letters.sink("dead letters", sink).operator();
 
         let store = Arc::new(WaitingLetters::new(self.path.clone()));
-        stream.edit_views(|views, _| views.letters.push(store))
+        stream.with_parts(&[reader, writer]).edit_views(|views, _| views.letters.push(store))
     }
 }

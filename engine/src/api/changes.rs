@@ -10,7 +10,7 @@ use crate::channel::Record;
 use crate::checkpoint::Key;
 use crate::copies::Role;
 use crate::exchange::Keyed;
-use crate::graph::{GROUPS_KIND, LATEST_KIND, OLD_ROWS_KIND, TOP_KIND};
+use crate::graph::{GROUPS_KIND, LATEST_KIND, OLD_ROWS_KIND, OperatorId, TOP_KIND};
 use crate::key_check::{KeyCheck, KeyOf};
 use crate::operators::{
     FilterRows, GroupsFactory, Identity, Latest, Map, OldRows, Rule, Selection, SplitByGroup,
@@ -140,11 +140,13 @@ impl<K: 'static, T: 'static, U: Upstream<Out = Change<K, T>>> DataStream<Change<
     {
         let is_missing = self.position.lineage.old_rows == lineage::OldRows::Missing;
         let split = SplitByGroup { group_of, rows: self.row_check("group_by") };
-        let groups = self.install("group_by", split).key_by(|change| change.key.clone());
+        let split = self.install("group_by", split);
+        let first_phase = split.position.operator;
+        let groups = split.key_by(|change| change.key.clone());
 
         let missing = "it needs the previous version of each row, or an update counts twice; add .with_old_rows() after the source";
         groups.report("group_by", is_missing.then(|| missing.to_owned()));
-        GroupedRows(groups)
+        GroupedRows { groups, first_phase }
     }
 
     /// Returns the check that no change lacks its old row, if user code hides that and the keys allow one.
@@ -170,9 +172,10 @@ impl<K: 'static, T: 'static, U: Upstream<Out = Change<K, T>>> DataStream<Change<
 
 /// The rows of a table by group; see [`DataStream::group_by`].
 #[must_use = "groups without an aggregate do nothing"]
-pub struct GroupedRows<G: 'static, T: 'static, U: KeyedUpstream<G, Change<G, T>>>(
-    KeyedStream<G, Change<G, T>, U>,
-);
+pub struct GroupedRows<G: 'static, T: 'static, U: KeyedUpstream<G, Change<G, T>>> {
+    groups: KeyedStream<G, Change<G, T>, U>,
+    first_phase: OperatorId,
+}
 
 impl<G: Key + Send, T: Record, U: KeyedUpstream<G, Change<G, T>>> GroupedRows<G, T, U> {
     /// Emits a change whenever the result of a group changes. A group that loses its last row is deleted.
@@ -194,8 +197,8 @@ impl<G: Key + Send, T: Record, U: KeyedUpstream<G, Change<G, T>>> GroupedRows<G,
     where
         A: Retract<T, Out: Serialize, Running: Send>,
     {
-        self.0.report(GROUPS_KIND, aggregator.invalid_setting());
-        self.0.install(GROUPS_KIND, GroupsFactory(aggregator))
+        self.groups.report(GROUPS_KIND, aggregator.invalid_setting());
+        self.groups.install(GROUPS_KIND, GroupsFactory(aggregator)).owning(self.first_phase)
     }
 }
 

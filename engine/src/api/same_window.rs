@@ -44,6 +44,7 @@ impl<J: Record + Clone, V: Record + Clone> AggregatingWindows<Windowed<J, V>> fo
 
         // Each subtask emits a part of each window. They have the same key, and none replaces another.
         let parts = windows.stream.install("window_parts", parts).of_windows(Results::Final);
+        let first_phase = parts.position.operator;
         let parts = parts.key_by(|_| ());
 
         let no_output =
@@ -56,6 +57,7 @@ impl<J: Record + Clone, V: Record + Clone> AggregatingWindows<Windowed<J, V>> fo
             .allowed_lateness(windows.lateness)
             .with_default_trigger()
             .emit(Aggregated(OfValue::new(accumulator, MergeAccumulators::new(aggregator))))
+            .owning(first_phase)
             .parallelism(1)
     }
 }

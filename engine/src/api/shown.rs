@@ -4,7 +4,7 @@ use super::stream::DataStream;
 use super::upstream::Upstream;
 use crate::copies::Role;
 use crate::graph::OperatorId;
-use crate::job::Views;
+use crate::job::{Owner, Views};
 use crate::operators::Sampled;
 use serde::Serialize;
 
@@ -31,6 +31,20 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
     #[doc(hidden)]
     pub fn hidden(self) -> Self {
         self.graph.edit(|g| g.operator_mut(self.position.operator).is_hidden = true);
+        self
+    }
+
+    /// Returns the last operator.
+    #[doc(hidden)]
+    pub fn last_operator(&self) -> OperatorId {
+        self.position.operator
+    }
+
+    /// Makes the state of operators that users can't reach belong to this stream's nearest source, vertex or operator with a uid.
+    #[doc(hidden)]
+    pub fn with_parts(self, parts: &[OperatorId]) -> Self {
+        let owner = Owner::NearestTo(self.position.operator);
+        self.graph.edit(|g| parts.iter().for_each(|part| g.add_part(*part, owner)));
         self
     }
 

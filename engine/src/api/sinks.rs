@@ -92,6 +92,12 @@ impl<T: Send + 'static, U: Upstream<Out = T>> DataStream<T, U> {
 }
 
 impl SinkHandle {
+    /// Returns the sink's operator.
+    #[doc(hidden)]
+    pub fn operator(&self) -> OperatorId {
+        self.position.operator
+    }
+
     /// Leaves the sink out of plans, and out of the name of its vertex.
     #[doc(hidden)]
     pub fn hidden(self) -> Self {

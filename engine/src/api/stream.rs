@@ -7,7 +7,7 @@ use crate::channel::{EdgeId, EdgeKind};
 use crate::graph::{
     ALIGNED_KIND, OperatorId, PASS_KIND, SOURCE_KIND, TaskId, VertexId, WATERMARKS_KIND,
 };
-use crate::job::GraphRef;
+use crate::job::{GraphRef, Owner};
 use crate::operator::{Operator, OperatorFactory};
 use crate::operators::{Filter, FilterMap, FlatMap, Inspect, Map, TryFlatMap};
 use crate::source::Source;
@@ -210,6 +210,12 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
         });
         position.lineage = position.lineage.after(kind);
         position.operator
+    }
+
+    /// Makes the last operator the owner of the state of an earlier one, to which users can't give a uid.
+    pub(super) fn owning(self, part: OperatorId) -> Self {
+        self.graph.edit(|g| g.add_part(part, Owner::Is(self.position.operator)));
+        self
     }
 
     /// Ends the current vertex with an edge.
@@ -441,6 +447,7 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
         let follows_clock = strategy.follows_clock();
         let stream = self.install(WATERMARKS_KIND, AssignWatermarks::new(strategy));
         let operator = stream.position.operator;
+        stream.graph.edit(|g| g.add_part(operator, Owner::NearestTo(operator)));
 
         if follows_clock {
             let problem = "'follow_clock': after an exchange, nothing tells whether the source has a backlog; put .watermarks(..) right after it";

@@ -280,7 +280,8 @@ impl<T: Record> AggregatingWindows<T> for AlignedWindows {
         let windows = FinalAggregation::new(spec, aggregator, lateness, late_output);
 
         let slices: DataStream<PartialResult<T, A::Acc>, _> = stream.install("slices", local);
-        let results = slices.redistribute(Global).install("window_all", windows);
+        let part = slices.position.operator;
+        let results = slices.redistribute(Global).install("window_all", windows).owning(part);
         // `Global` sends everything to subtask 0.
         results.parallelism(1)
     }

@@ -218,9 +218,9 @@ fn load_with(
         operators.extend(image.operators.into_iter().map(|operator| (number, operator)));
     }
 
-    let mut job = RestoredJob::new(metadata.id, operators);
+    let mut job =
+        RestoredJob::new(metadata.id, operators).with_parameters(metadata.parameters.clone());
     job.base = metadata.base.as_ref().map(|base| base.id);
-    job.parameters.clone_from(&metadata.parameters);
     Ok(Loaded { metadata, job, folder, other_storage: None })
 }
 

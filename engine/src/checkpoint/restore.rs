@@ -4,6 +4,7 @@ mod changes;
 mod group;
 mod meaning;
 mod placement;
+mod renames;
 mod share;
 mod size;
 mod types;
@@ -11,6 +12,7 @@ mod types;
 pub(crate) use group::RestoredGroup;
 pub use placement::KeyPlacement;
 pub(super) use placement::SavedGroup;
+pub use renames::Renames;
 pub use share::SavedGroups;
 pub(super) use types::PresentState;
 
@@ -50,7 +52,7 @@ pub struct RestoredJob {
     /// The checkpoint from which some tables come, if this one has only their changes.
     pub(super) base: Option<CheckpointId>,
     /// The parameters of the operators by uid; `None` if an earlier version took the checkpoint.
-    pub(super) parameters: Option<BTreeMap<String, SavedParameters>>,
+    parameters: Option<BTreeMap<String, SavedParameters>>,
     /// The time to which this restore sets event time back.
     rewind: Option<Timestamp>,
     /// The location of the checkpoint before this one, if this is the job's newest.

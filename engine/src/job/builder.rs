@@ -1,5 +1,6 @@
 //! A job graph under construction.
 
+mod owners;
 mod separation;
 mod validation;
 
@@ -13,6 +14,7 @@ use crate::graph::{
 };
 use crate::key_check::KeyTypes;
 use crate::source::SourceGate;
+pub(crate) use owners::Owner;
 use separation::Separation;
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -27,8 +29,8 @@ type GraphCheck = Box<dyn Fn() -> Option<String>>;
 /// The graph that streams write to while a job is being defined.
 #[derive(Default)]
 pub struct GraphBuilder {
-    /// The further operators with state that one call has added before its last one.
-    pub(crate) parts: HashMap<OperatorId, Vec<OperatorId>>,
+    /// The operators whose state belongs to another one.
+    parts: Vec<(OperatorId, Owner)>,
     pub(crate) placement_checks: Vec<PlacementCheck>,
     operators: Vec<OperatorInfo>,
     vertices: Vec<Vertex>,
@@ -221,12 +223,14 @@ impl GraphBuilder {
         self.graph_checks.push((operator, Box::new(problem)));
     }
 
-    /// Sets the uid of an operator, and derives those of its parts.
+    /// Sets the uid of an operator, and derives those of the parts that share it.
     pub(crate) fn set_uid(&mut self, operator: OperatorId, uid: &str) {
         self.operator_mut(operator).uid = Some(uid.to_owned());
-        for part in self.parts.get(&operator).cloned().unwrap_or_default() {
-            let info = self.operator_mut(part);
-            info.uid = Some(format!("{uid}/{}", info.name));
+        for (part, owner) in &self.parts {
+            if *owner == Owner::SharesUid(operator) {
+                let info = &mut self.operators[part.0 as usize];
+                info.uid = Some(format!("{uid}/{}", info.name));
+            }
         }
     }
 

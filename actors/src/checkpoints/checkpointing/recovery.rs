@@ -15,7 +15,7 @@ use tidegate_engine::checkpoint::storage::checkpoint_folder;
 use tidegate_engine::checkpoint::{
     self as checkpoint, BarrierKind, CheckpointError, CheckpointId, CheckpointMetadata,
     CheckpointSelector, CheckpointStorage, FilesOrigin, KeyPlacement, Loaded, PrefixStorage,
-    RestoredJob, retention,
+    Renames, RestoredJob, retention,
 };
 use tidegate_engine::error::Error;
 use tidegate_engine::graph::OperatorId;
@@ -38,6 +38,8 @@ pub(crate) struct FirstAttempt {
     pub next_id: CheckpointId,
     /// The checkpoint that was restored.
     pub restored: Option<CheckpointLocation>,
+    /// The ids that this job has for the state in that checkpoint.
+    pub renames: Renames,
 }
 
 /// The processes whose subtasks read a checkpoint.
@@ -193,14 +195,17 @@ impl Checkpointing {
             }
         };
 
-        let non_restored = non_restored_operators(&loaded, job);
-        self.check_non_restored(&non_restored, loaded.metadata.id, job)?;
-
         let metadata = loaded.metadata.clone();
-        let restored = self.prepare(loaded, storage);
-        if self.takes_checkpoints() {
-            self.sync(&restored.from)?;
-            self.begin_audits(restored.from.is_own.then_some(metadata));
+        let renames = find_renames(job, &loaded);
+        let restored = self.prepare(loaded, storage, renames);
+        let non_restored = non_restored_operators(&restored.job, job);
+        self.check_non_restored(&non_restored, metadata.id, job)?;
+
+        if self.takes_checkpoints() && restored.from.is_own {
+            // Sinks commit its output next.
+            let synced = self.storage.sync_checkpoint(&restored.from.folder);
+            synced.map_err(|error| self.unreadable(error))?;
+            self.begin_audits(Some(metadata));
         }
 
         let checkpoint = restored.job.id.0;
@@ -243,13 +248,6 @@ impl Checkpointing {
             uids.join(", "),
             job.name
         )))
-    }
-
-    /// Makes a checkpoint durable before sinks commit its output. The process that published it may not have got that far.
-    fn sync(&self, from: &RestoredFrom) -> Result<(), Error> {
-        // A savepoint in another storage has its record in the job's own folder.
-        let folder = if from.is_own { from.folder.as_str() } else { "" };
-        self.storage.sync_checkpoint(folder).map_err(|error| self.unreadable(error))
     }
 
     /// Fails if the first attempt would continue a job whose input has ended, although more input may exist.
@@ -295,7 +293,7 @@ impl Checkpointing {
 
         if let Some(loaded) = loaded {
             let metadata = Arc::new(loaded.metadata.clone());
-            let restored = self.prepare(loaded, &self.storage);
+            let restored = self.prepare(loaded, &self.storage, Renames::new());
             // The checkpoint may be stored but not recorded. The attempt can't use an older one, as the ledger may have this one.
             self.confirm(metadata.id, &restored.location.location())?;
             self.note_complete(&metadata);
@@ -314,7 +312,7 @@ impl Checkpointing {
         let loaded = self
             .load(&**storage, CheckpointSelector::Folder(folder), readers)
             .map_err(Error::user)?;
-        Ok(Some(self.prepare(loaded, storage)))
+        Ok(Some(self.prepare(loaded, storage, first.renames.clone())))
     }
 
     /// Fails if the storage has lost the newest checkpoint of this run. `found` is the newest that it still has of this run.
@@ -344,11 +342,13 @@ impl Checkpointing {
     /// Reads the index of a checkpoint that another run of the job has just taken. Nothing is claimed or recorded.
     pub(crate) fn read_for_rehearsal(
         &self,
+        job: &Job,
         id: CheckpointId,
     ) -> Result<(CheckpointMetadata, Restored), CheckpointError> {
         let mut loaded = checkpoint::load_index(&*self.storage, CheckpointSelector::Id(id))?;
         loaded.job = loaded.job.without_in_flight_records();
-        Ok((loaded.metadata.clone(), self.prepare(loaded, &self.storage)))
+        let renames = find_renames(job, &loaded);
+        Ok((loaded.metadata.clone(), self.prepare(loaded, &self.storage, renames)))
     }
 
     /// Marks the checkpoints as aborted that were stored after the one from which a handover lets this run start. They were
@@ -362,7 +362,12 @@ impl Checkpointing {
     }
 
     /// Prepares a loaded checkpoint for an attempt. It was looked up in `storage`, but may refer to another one.
-    fn prepare(&self, loaded: Loaded, storage: &Arc<dyn CheckpointStorage>) -> Restored {
+    fn prepare(
+        &self,
+        loaded: Loaded,
+        storage: &Arc<dyn CheckpointStorage>,
+        renames: Renames,
+    ) -> Restored {
         let rewound_to = loaded.metadata.rewound_to;
         *self.rewound_to.lock() = rewound_to;
 
@@ -378,6 +383,7 @@ impl Checkpointing {
             allow_non_restored_state: self.allow_non_restored_state,
             rewind: self.rewind_event_time.filter(|to| Some(*to) != rewound_to),
             older: loaded.job.older().map(str::to_owned),
+            renames,
         };
         let location =
             CheckpointLocation { storage: storage.clone(), folder: loaded.folder.clone() };
@@ -385,7 +391,7 @@ impl Checkpointing {
         let is_failover =
             self.copy.is_some_and(|copy| copy.is_failover && copy.id == loaded.metadata.id);
         let is_presumed_newest = matches!(self.restore, Restore::Latest) && self.ledger.is_none();
-        let job = restore_job(loaded.job, storage, &from)
+        let job = restore_job(loaded.job.renamed(&from.renames), storage, &from)
             .after_failover(is_failover)
             .presumed_newest(is_presumed_newest);
         Restored { job: Arc::new(job), from, location }
@@ -406,18 +412,29 @@ impl Checkpointing {
     }
 }
 
+/// Returns the ids that a job has for the saved state of operators to which users give none. Warns if that is a guess.
+fn find_renames(job: &Job, loaded: &Loaded) -> Renames {
+    let matched = job.match_parts(&loaded.job);
+    if loaded.metadata.graph_hash != job.hash() {
+        for name in matched.guessed {
+            tracing::warn!(
+                "checkpoint {} doesn't say to which operator each '{name}' belongs, so their state is assigned in the order of \
+                 the program; if you have changed that order, resume the unchanged program first",
+                loaded.metadata.id
+            );
+        }
+    }
+    matched.renames
+}
+
 /// Returns the operators and edges of a checkpoint that the job does not have.
-fn non_restored_operators(loaded: &Loaded, job: &Job) -> Vec<String> {
+fn non_restored_operators(restored: &RestoredJob, job: &Job) -> Vec<String> {
     let operators = (0..job.operators.len() as u32).map(|id| job.uid(OperatorId(id)));
     let edges = (0..job.edges.len() as u32).map(|id| job.edge_uid(EdgeId(id)));
     let known: BTreeSet<String> = operators.chain(edges).collect();
 
-    let mut non_restored: Vec<String> = loaded
-        .job
-        .uids()
-        .filter(|uid| !known.contains(*uid))
-        .map(|uid| format!("'{uid}'"))
-        .collect();
+    let mut non_restored: Vec<String> =
+        restored.uids().filter(|uid| !known.contains(*uid)).map(|uid| format!("'{uid}'")).collect();
     non_restored.sort_unstable();
     non_restored
 }

@@ -43,6 +43,7 @@ fn job(answers: &[Recording]) -> (Checkpointing, Arc<Answers>, FirstAttempt) {
     let first = FirstAttempt {
         next_id: CheckpointId(2),
         restored: Some(CheckpointLocation { storage, folder: "chk-1".to_owned() }),
+        renames: Default::default(),
     };
     (checkpointing, ledger, first)
 }

@@ -146,6 +146,7 @@ fn read_checkpoint(
         first: FirstAttempt {
             next_id,
             restored: restored.as_ref().map(|restored| restored.location.clone()),
+            renames: restored.as_ref().map(|r| r.from.renames.clone()).unwrap_or_default(),
         },
     });
 
@@ -155,6 +156,7 @@ fn read_checkpoint(
 
 /// Acquires the right to write the job's checkpoints. If the disk is too full for that, deletes subsumed ones first.
 fn acquire_token(checkpointing: &Checkpointing, retain: u32) -> Result<FencingToken> {
+    let synced = checkpointing.storage.sync_checkpoint("");
     let acquire = || FencingToken::acquire(checkpointing.storage.clone());
     let token = match acquire() {
         Err(error) if is_disk_full(&error) => {
@@ -163,6 +165,9 @@ fn acquire_token(checkpointing: &Checkpointing, retain: u32) -> Result<FencingTo
         }
         token => token,
     };
+
+    // If both fail, the error of the token has the better advice.
+    let token = token.and_then(|token| synced.map(|()| token));
     token.map_err(|error| checkpointing.unreadable(error))
 }
 

@@ -8,6 +8,7 @@ use crate::change::Change;
 use crate::channel::Record;
 use crate::checkpoint::Key;
 use crate::graph::TABLE_JOIN_KIND;
+use crate::job::Owner;
 use crate::operators::join::{JoinFactory, JoinFunction, JoinRules, OrderMoves, Tables};
 use std::marker::PhantomData;
 
@@ -257,7 +258,9 @@ where
             pairs.map(|Change { key: (key, foreign), after, .. }| (key, foreign, after)).hidden();
         let ordered =
             results.key_by(|(key, ..)| key.clone()).install(TABLE_JOIN_KIND, OrderMoves::default());
-        ordered.graph.edit(|g| g.parts.insert(ordered.position.operator, parts));
+        for part in parts {
+            ordered.graph.edit(|g| g.add_part(part, Owner::SharesUid(ordered.position.operator)));
+        }
         ordered.boxed()
     }
 }

@@ -4,6 +4,7 @@ use super::{RestoredJob, RestoredOperator};
 use crate::checkpoint::identity::{DRAINED, SPLITS};
 use crate::checkpoint::parameters::{SavedParameters, StateParameters};
 use crate::time::Timestamp;
+use std::collections::BTreeMap;
 
 impl RestoredJob {
     /// Returns `true` if the user allows to drop state that the job can't use.
@@ -14,6 +15,14 @@ impl RestoredJob {
     /// Returns `true` if the checkpoint has state of this operator.
     pub fn has_state_of(&self, uid: &str) -> bool {
         self.operators.contains_key(uid)
+    }
+
+    /// Sets the parameters of all operators by uid.
+    pub(crate) fn with_parameters(
+        self,
+        parameters: Option<BTreeMap<String, SavedParameters>>,
+    ) -> Self {
+        RestoredJob { parameters, ..self }
     }
 
     /// Returns the parameters that an operator had; `None` if it is new, or has none.

@@ -46,6 +46,7 @@ impl GraphBuilder {
             is_earlier_plan: false,
             has_exclusive_source: self.has_exclusive_source,
             resumption: self.resumption.clone(),
+            parts: self.complete_parts(),
             views: Arc::new(self.complete_views()),
         })
     }
@@ -101,7 +102,7 @@ impl GraphBuilder {
     }
 
     /// Returns the operators whose records an operator gets.
-    fn inputs_of(&self, operator: OperatorId) -> Vec<OperatorId> {
+    pub(super) fn inputs_of(&self, operator: OperatorId) -> Vec<OperatorId> {
         if let Some(parent) = self.separation.parents.get(&operator) {
             return vec![*parent];
         }
@@ -114,7 +115,7 @@ impl GraphBuilder {
             .collect()
     }
 
-    fn name(&self, operator: OperatorId) -> &str {
+    pub(super) fn name(&self, operator: OperatorId) -> &str {
         &self.operators[operator.0 as usize].name
     }
 

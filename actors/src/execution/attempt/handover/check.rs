@@ -24,7 +24,7 @@ pub(super) fn check(
     id: CheckpointId,
     location: &str,
 ) -> Result<Restored> {
-    let (metadata, restored) = checkpointing.read_for_rehearsal(id).map_err(|error| {
+    let (metadata, restored) = checkpointing.read_for_rehearsal(job, id).map_err(|error| {
         Error::user(format_args!(
             "could not read the job's checkpoint {location}: {error}; give the new program the same --checkpoint-dir"
         ))
@@ -49,7 +49,8 @@ pub(super) fn check(
 /// Describes all state of a checkpoint or savepoint that a job would lose, like `tidegate upgrade --check`.
 #[doc(hidden)]
 pub fn find_losses(job: &Job, loaded: Loaded) -> Vec<String> {
-    losses(job, &loaded.metadata, &Arc::new(loaded.job), false)
+    let renames = job.match_parts(&loaded.job).renames;
+    losses(job, &loaded.metadata, &Arc::new(loaded.job.renamed(&renames)), false)
 }
 
 fn losses(
@@ -79,15 +80,16 @@ fn missing_operators(
         restored.uids().filter(|uid| !known.iter().any(|known| known == uid)).collect();
     missing.sort_unstable();
 
-    missing.into_iter().map(|uid| describe_missing_operator(metadata, uid)).collect()
+    let describe = |uid| describe_missing_operator(metadata, uid, restored.saved_uid(uid));
+    missing.into_iter().map(describe).collect()
 }
 
-fn describe_missing_operator(metadata: &CheckpointMetadata, uid: &str) -> String {
+fn describe_missing_operator(metadata: &CheckpointMetadata, uid: &str, saved_uid: &str) -> String {
     let states: Vec<_> = metadata
         .subtasks
         .iter()
         .flat_map(|subtask| &subtask.index.operators)
-        .filter(|operator| operator.uid == uid)
+        .filter(|operator| operator.uid == saved_uid)
         .flat_map(|operator| &operator.states)
         .collect();
     let size = describe_size(&states);
