@@ -76,6 +76,7 @@ REGIONS = (
 LAKES = r"^connectors/(object-storage|src/(kit|format/columns|files|iceberg|postgres))|lake"
 CONNECTORS = r"^connectors/|^src/testing/connectors|/suite/"
 STATE = r"^engine/src/(checkpoint|state)|^actors/src/(checkpoint|state_backend)|/(golden|recovery|savepoints)/"
+STORAGE = rf"{STATE}|^engine/src/(durable|job)|^connectors/src/files|/storage/|fragile_disk"
 HANDOVERS = r"handover|^cluster/src/(registry|jobmanager/scheduler)|^actors/src/(execution|remote)|/life"
 
 QUICK = [
@@ -149,6 +150,7 @@ SYSTEMS = [
         builds=[SQL_PROGRAMS],
         paths=LAKES,
     ),
+    Part("storage", Stage.SYSTEMS, 90, integration("storage"), ["lake"], paths=STORAGE),
     Part("connector-suite", Stage.SYSTEMS, 110, integration("suite"), ["kafka", "lake", "postgres"], paths=CONNECTORS),
     Part(
         "changes",

@@ -26,6 +26,10 @@ chaos: setup-test ## Kill running jobs KILLS=n times, with WORKERS=n processes e
 chaos-jobs: setup-test ## Run JOBS=n random jobs at several speeds and with a crash, and compare them with a model (SEED=s)
 	@TIDEGATE_CHAOS_JOBS='$(or $(JOBS),1000)' TIDEGATE_CHAOS_SEED='$(SEED)' cargo test $(ALL) --test jobs -- --nocapture --quiet random_jobs
 
+chaos-storage: setup-test ## Cut the power of jobs, damage their checkpoints, fill their disks and set their clocks, in ROUNDS=n rounds from SEED=s
+	@TIDEGATE_CHAOS_ROUNDS='$(or $(ROUNDS),1000)' TIDEGATE_CHAOS_SEED='$(SEED)' \
+	  .ci/lake with cargo test $(ALL) --test storage -- --nocapture --quiet random_faults
+
 chaos-kafka: setup-test ## Kill a Kafka-to-Kafka job KILLS=n times and its broker BROKER_KILLS=n times (WORKERS=n processes)
 	@KILLS='$(KILLS)' SEED='$(SEED)' WORKERS='$(WORKERS)' BROKER_KILLS='$(BROKER_KILLS)' .ci/chaos-kafka
 
