@@ -21,6 +21,7 @@ pub use stored::{StoredLetter, StoredLetters};
 pub use self::returned::Returned;
 use self::sink::LetterSink;
 use self::waiting::WaitingLetters;
+use super::source::plan::path_parameter;
 use std::path::PathBuf;
 use std::sync::Arc;
 use tidegate_engine::api::{Chained, DataStream, Upstream};
@@ -140,7 +141,8 @@ impl DeadLetterFolder {
         let sink = LetterSink::new(&self.path, self.is_in_all_regions);
         let writer = letters.sink("dead letters", sink).operator();
 
+        let stream = stream.with_parts_of(&path_parameter(&self.path), &[reader, writer]);
         let store = Arc::new(WaitingLetters::new(self.path.clone()));
-        stream.with_parts(&[reader, writer]).edit_views(|views, _| views.letters.push(store))
+        stream.edit_views(|views, _| views.letters.push(store))
     }
 }

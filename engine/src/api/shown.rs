@@ -40,11 +40,12 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
         self.position.operator
     }
 
-    /// Makes the state of operators that users can't reach belong to this stream's nearest source, vertex or operator with a uid.
+    /// Makes the state of operators that users can't reach belong to something outside of the job, such as a folder.
     #[doc(hidden)]
-    pub fn with_parts(self, parts: &[OperatorId]) -> Self {
-        let owner = Owner::NearestTo(self.position.operator);
-        self.graph.edit(|g| parts.iter().for_each(|part| g.add_part(*part, owner)));
+    pub fn with_parts_of(self, owner: &str, parts: &[OperatorId]) -> Self {
+        for part in parts {
+            self.graph.edit(|g| g.add_part(*part, Owner::Outside(owner.to_owned())));
+        }
         self
     }
 

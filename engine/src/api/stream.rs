@@ -447,7 +447,7 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
         let follows_clock = strategy.follows_clock();
         let stream = self.install(WATERMARKS_KIND, AssignWatermarks::new(strategy));
         let operator = stream.position.operator;
-        stream.graph.edit(|g| g.add_part(operator, Owner::NearestTo(operator)));
+        stream.graph.edit(|g| g.add_part(operator, Owner::Upstream));
 
         if follows_clock {
             let problem = "'follow_clock': after an exchange, nothing tells whether the source has a backlog; put .watermarks(..) right after it";

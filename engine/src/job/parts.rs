@@ -9,23 +9,28 @@ use crate::checkpoint::{Renames, RestoredJob, SavedParameters};
 use crate::graph::{JobGraph, OperatorId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The parameter that holds the full id of a part.
-const FULL_ID: &str = "full id";
+/// Returns the name of the parameter with a part's full id for one of its owners, which count from 0.
+fn parameter_name(owner: usize) -> String {
+    match owner {
+        0 => "full id".to_owned(),
+        _ => format!("full id {}", owner + 1),
+    }
+}
 
 /// An operator whose state belongs to another one.
 #[derive(Clone, Debug)]
 pub(crate) struct Part {
     pub operator: OperatorId,
-    /// Its owner, and then the operators that may have owned it before the job was changed.
-    pub owners: Vec<OperatorId>,
+    /// The id of its owner, and then those that may become its owner if the job is changed.
+    pub owners: Vec<String>,
     /// Its name, with a number if its owner has earlier parts of that name.
     pub role: String,
 }
 
 impl Part {
     /// Iterates over the full ids that it has with each of its owners.
-    fn full_ids(&self, graph: &JobGraph) -> impl Iterator<Item = String> {
-        self.owners.iter().map(move |owner| format!("{}/{}", graph.uid(*owner), self.role))
+    fn full_ids(&self) -> impl Iterator<Item = String> {
+        self.owners.iter().map(|owner| format!("{owner}/{}", self.role))
     }
 }
 
@@ -47,7 +52,7 @@ pub(super) fn record_full_ids(
 ) {
     for part in parts {
         let saved = parameters.entry(graph.uid(part.operator)).or_default();
-        saved.extend(part.full_ids(graph).next().map(|id| (FULL_ID.to_owned(), id)));
+        saved.extend(part.full_ids().enumerate().map(|(owner, id)| (parameter_name(owner), id)));
     }
 }
 
@@ -57,18 +62,20 @@ pub(super) fn match_parts(
     graph: &JobGraph,
     restored: &RestoredJob,
 ) -> MatchedParts {
-    let full_id = |id: &str| saved_full_id(restored, id).unwrap_or(id).to_owned();
+    let full_id = |id: &str| saved_full_ids(restored, id).first().copied().unwrap_or(id).to_owned();
     let unclaimed = restored.known_uids().map(|id| (full_id(id), id.to_owned())).collect();
     let mut matcher = Matcher { parts, graph, restored, unclaimed, claimed: BTreeMap::new() };
 
     matcher.claim_by_owner();
-    matcher.claim_by_earlier_owner();
+    matcher.claim_by_common_owner();
     let guessed = matcher.claim_by_order();
     MatchedParts { renames: matcher.into_renames(), guessed }
 }
 
-fn saved_full_id<'a>(restored: &'a RestoredJob, id: &str) -> Option<&'a str> {
-    restored.parameters_of(id)?.get(FULL_ID).map(String::as_str)
+/// Returns the full ids that a checkpoint has for a part; none if an earlier version has taken it.
+fn saved_full_ids<'a>(restored: &'a RestoredJob, id: &str) -> Vec<&'a str> {
+    let parameters = restored.parameters_of(id);
+    (0..).map_while(|owner| Some(parameters?.get(&parameter_name(owner))?.as_str())).collect()
 }
 
 /// Returns the position of an id among the operators with this name, from 1; `None` if it has another name.
@@ -104,7 +111,7 @@ impl<'a> Matcher<'a> {
 
     /// Returns `true` if a part belongs to a pipeline that the checkpoint knows.
     fn has_saved_owner(&self, part: &Part) -> bool {
-        part.owners.iter().any(|owner| self.restored.has_state_of(&self.graph.uid(*owner)))
+        part.owners.iter().any(|owner| self.restored.has_state_of(owner))
     }
 
     /// Matches equal full ids. That of any other operator than a part is its id.
@@ -112,16 +119,21 @@ impl<'a> Matcher<'a> {
         let graph = self.graph;
         for operator in (0..graph.operators.len() as u32).map(OperatorId) {
             let part = self.parts.iter().find(|part| part.operator == operator);
-            let full_id = part.and_then(|part| part.full_ids(graph).next());
+            let full_id = part.and_then(|part| part.full_ids().next());
             self.claim(operator, &full_id.unwrap_or_else(|| graph.uid(operator)));
         }
     }
 
-    /// Matches the parts in front of which an operator with a uid, or another source, was added.
-    fn claim_by_earlier_owner(&mut self) {
-        let graph = self.graph;
+    /// Matches the parts in front of which a source, or an operator with a uid, was added or removed.
+    fn claim_by_common_owner(&mut self) {
         for part in self.unmatched_parts() {
-            part.full_ids(graph).any(|full_id| self.claim(part.operator, &full_id));
+            let saved_with = |wanted: String| {
+                let has_it = |id: &str| saved_full_ids(self.restored, id).contains(&&*wanted);
+                self.unclaimed.iter().find(|(_, id)| has_it(id)).map(|(full_id, _)| full_id.clone())
+            };
+            if let Some(full_id) = part.full_ids().find_map(saved_with) {
+                self.claim(part.operator, &full_id);
+            }
         }
     }
 
@@ -171,20 +183,23 @@ impl<'a> Matcher<'a> {
         renames.retain(|saved, present| saved != present);
 
         // State that nobody has claimed keeps its id, unless it would reach a stranger with that.
-        let new_parts = self.unmatched_parts().into_iter().filter(|p| !self.has_saved_owner(p));
-        let new_parts: BTreeSet<String> = new_parts.map(|p| self.graph.uid(p.operator)).collect();
         let taken: BTreeSet<String> = renames.values().cloned().collect();
-
+        let is_part = |id: &str| self.parts.iter().any(|part| self.graph.uid(part.operator) == id);
         for (full_id, id) in &self.unclaimed {
-            let owner = full_id.rsplit_once('/').filter(|_| full_id != id).map(|(owner, _)| owner);
-            let had_other_owner = owner.is_some_and(|owner| self.restored.has_state_of(owner));
-            if taken.contains(id) || had_other_owner && new_parts.contains(id) {
+            if taken.contains(id) || is_part(id) && self.had_known_owner(id) {
                 let unused =
                     if full_id == id { format!("{id} (earlier)") } else { full_id.clone() };
                 renames.entry(id.clone()).or_insert(unused);
             }
         }
         renames
+    }
+
+    /// Returns `true` if a saved part had an owner with state. Any other owner may just have been renamed.
+    fn had_known_owner(&self, id: &str) -> bool {
+        let full_ids = saved_full_ids(self.restored, id);
+        let mut owners = full_ids.iter().filter_map(|full_id| full_id.rsplit_once('/'));
+        owners.any(|(owner, _)| self.restored.has_state_of(owner))
     }
 
     /// Returns the present names of the edges with records in flight, which contain the ids of the operators at their ends.

@@ -1,18 +1,20 @@
 //! Finds the owner of each [part](crate::job::parts) in the complete graph.
 
 use super::GraphBuilder;
-use crate::graph::{OperatorId, SOURCE_KIND};
+use crate::graph::{JobGraph, OperatorId, SOURCE_KIND};
 use crate::job::parts::Part;
 
-/// The operator to which the state of a part belongs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// That to which the state of a part belongs.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Owner {
-    /// This one.
+    /// An operator.
     Is(OperatorId),
-    /// This one, whose uid also becomes the beginning of the part's.
+    /// An operator whose uid also becomes the beginning of the part's.
     SharesUid(OperatorId),
-    /// The nearest one, from this one upstream, whose id doesn't depend on its position in the program.
-    NearestTo(OperatorId),
+    /// The nearest operator before the part whose id doesn't depend on its position in the program.
+    Upstream,
+    /// Something outside of the job, such as a folder, by its name.
+    Outside(String),
 }
 
 impl GraphBuilder {
@@ -22,20 +24,21 @@ impl GraphBuilder {
     }
 
     /// Returns all parts with their owners.
-    pub(super) fn complete_parts(&self) -> Vec<Part> {
+    pub(super) fn complete_parts(&self, graph: &JobGraph) -> Vec<Part> {
         let mut parts: Vec<Part> = Vec::new();
-        for &(operator, owner) in &self.parts {
+        for &(operator, ref owner) in &self.parts {
             let owners = match owner {
-                Owner::Is(owner) | Owner::SharesUid(owner) => vec![owner],
-                Owner::NearestTo(start) => self.with_stable_ids_from(start),
+                Owner::Is(owner) | Owner::SharesUid(owner) => vec![graph.uid(*owner)],
+                // With a uid of its own, an operator is no part.
+                Owner::Upstream | Owner::Outside(_) if self.has_stable_id(operator) => continue,
+                Owner::Upstream => self.stable_ids_before(operator, graph),
+                Owner::Outside(name) => vec![name.clone()],
             };
-            // With a uid of its own, an operator is no part.
-            if owners.first().is_none_or(|owner| *owner == operator) {
-                continue;
-            }
 
             let name = self.name(operator);
-            let is_twin = |p: &&Part| p.owners[0] == owners[0] && self.name(p.operator) == name;
+            let is_twin = |part: &&Part| {
+                part.owners.first() == owners.first() && self.name(part.operator) == name
+            };
             let role = match parts.iter().filter(is_twin).count() {
                 0 => name.to_owned(),
                 earlier => format!("{name}#{}", earlier + 1),
@@ -45,8 +48,8 @@ impl GraphBuilder {
         parts
     }
 
-    /// Returns the operators from `start` upstream whose ids users have chosen, nearest first.
-    fn with_stable_ids_from(&self, start: OperatorId) -> Vec<OperatorId> {
+    /// Returns the ids that users have chosen for the operators before `start`, nearest first.
+    fn stable_ids_before(&self, start: OperatorId, graph: &JobGraph) -> Vec<String> {
         let mut upstream = vec![start];
         let mut visited = 0;
         while let Some(&operator) = upstream.get(visited) {
@@ -60,7 +63,7 @@ impl GraphBuilder {
         }
 
         upstream.retain(|operator| self.has_stable_id(*operator));
-        upstream
+        upstream.into_iter().map(|operator| graph.uid(operator)).collect()
     }
 
     fn has_stable_id(&self, operator: OperatorId) -> bool {

@@ -34,6 +34,7 @@ impl GraphBuilder {
             copies: Arc::new(
                 self.copies.clone().connected(&graph, &|operator| self.inputs_of(operator)),
             ),
+            parts: self.complete_parts(&graph),
             graph: Arc::new(graph),
             factories,
             checks: self.checks.clone(),
@@ -46,7 +47,6 @@ impl GraphBuilder {
             is_earlier_plan: false,
             has_exclusive_source: self.has_exclusive_source,
             resumption: self.resumption.clone(),
-            parts: self.complete_parts(),
             views: Arc::new(self.complete_views()),
         })
     }

@@ -25,7 +25,7 @@ fn job(pipelines: &[&[&str]]) -> Job {
 
             let watermarks = g.add_operator(vertex, WATERMARKS_KIND, WATERMARKS_KIND);
             g.separation.parents.insert(watermarks, last);
-            g.add_part(watermarks, Owner::NearestTo(watermarks));
+            g.add_part(watermarks, Owner::Upstream);
         }
     });
     graph.finish("pipelines", JobSettings::default()).expect("a sound graph")
@@ -61,17 +61,19 @@ fn matched(before: &[&[&str]], after: &[&[&str]], has_full_ids: bool) -> (String
 fn state_follows_its_owner_through_each_change_of_a_job() {
     type Pipelines<'a> = &'a [&'a [&'a str]];
     let swapped = "watermarks > watermarks#2, watermarks#2 > watermarks";
-    let cases: [(Pipelines<'_>, Pipelines<'_>, &str); 8] = [
+    let cases: [(Pipelines<'_>, Pipelines<'_>, &str); 10] = [
         (&[&["a"], &["b"]], &[&["a"], &["b"]], ""),
         (&[&["a"], &["b"]], &[&["b"], &["a"]], swapped),
         (&[&["a"]], &[&["b"], &["a"]], "watermarks > watermarks#2"),
         // The state of a pipeline that is gone reaches no other, and is reported by its full id.
         (&[&["a"], &["b"]], &[&["b"]], "watermarks > a/watermarks, watermarks#2 > watermarks"),
         (&[&["a"]], &[&["b"]], "watermarks > a/watermarks"),
+        (&[&["a", "parse"]], &[&["b"]], "watermarks > parse/watermarks"),
         // Operators without state may come and go, also with a uid.
         (&[&["a"], &["b"]], &[&["b"], &["a", "parse"]], swapped),
         (&[&["a", "parse"]], &[&["a"]], ""),
         (&[&["a", "parse"]], &[&["a", "read"]], ""),
+        (&[&["a", "parse"]], &[&["b"], &["a", "read"]], "watermarks > watermarks#2"),
     ];
 
     for (before, after, renames) in cases {
