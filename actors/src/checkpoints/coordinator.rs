@@ -61,6 +61,8 @@ pub struct CheckpointCoordinator {
     timer: Option<(Timestamp, SpawnHandle)>,
     /// `true` while a deletion of subsumed checkpoints is planned or running.
     deletion_planned: bool,
+    /// `true` if the attempt has found more checkpoints than the job retains.
+    has_surplus: bool,
     /// Called after each failure, as soon as no publication is pending. The argument is `true` if a savepoint has stopped
     /// the job.
     publications_finished: Box<dyn Fn(bool)>,
@@ -91,6 +93,7 @@ impl CheckpointCoordinator {
             let task = task as u32;
             (0..spec.parallelism).map(move |subtask| SubtaskRef { task, subtask })
         });
+        let has_surplus = retained.len() > settings.retained as usize;
         let handover = Handover::new(checkpointing.handover.take_interval_start());
         // The interval counts from `SubtasksStarted`, as a checkpoint could time out while they load their state.
         let mut core = Coordinator::new(settings, subtasks.collect(), next_id, clock.monotonic());
@@ -115,6 +118,7 @@ impl CheckpointCoordinator {
             board: CheckpointBoard::default(),
             timer: None,
             deletion_planned: false,
+            has_surplus,
             publications_finished: Box::new(publications_finished),
             handover,
             early_requests: Some(Vec::new()),
@@ -401,7 +405,7 @@ impl CheckpointCoordinator {
             self.targets.retain(|id, _| id > subsumed || self.published.contains_key(id));
         }
 
-        self.plan_deletion(ctx);
+        self.plan_deletion(self.checkpointing.retention.grace, ctx);
     }
 
     fn reply(&mut self, request: RequestId, result: Result<CheckpointId, String>) {

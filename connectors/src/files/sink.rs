@@ -468,11 +468,8 @@ impl<T: 'static, E: Encode<T>> Sink<T> for FileSink<E> {
 
         let format = self.encode.begin_attempt()?;
         if !self.single {
-            if let Some(restored) = context.restored_from().filter(|_| context.is_presumed_newest())
-            {
-                let covered = committables.as_deref().unwrap_or_default();
-                expect_no_later_part(&self.earlier_part_files()?, restored, covered)?;
-            }
+            let covered = committables.as_deref().unwrap_or_default();
+            expect_no_later_part(context, &self.earlier_part_files()?, covered)?;
             self.recover_parts(committables)?;
             return encode(&(SingleFileState::New, format));
         }

@@ -82,6 +82,11 @@ pub fn load_verified(
     transfer_all(storage, &metadata.shared, VERIFIED_FILES_AT_ONCE, |file| {
         verify_shared(storage, &metadata.shared_path(folder, file), file)
     })?;
+
+    let base_files = metadata.base.iter().flat_map(|base| base.files());
+    for (folder, subtask) in base_files.filter(|(_, subtask)| subtask.embedded.is_none()) {
+        stream::verify_large(storage, &folder, subtask)?;
+    }
     Ok(loaded)
 }
 

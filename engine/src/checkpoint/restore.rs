@@ -47,8 +47,8 @@ pub struct RestoredJob {
     placement: KeyPlacement,
     /// `true` if the job resumes from this checkpoint because it has lost its region.
     is_failover: bool,
-    /// `true` if only the listing of its folder says that the job has no later checkpoint.
-    is_presumed_newest: bool,
+    /// The time of the checkpoint, if only the listing of its folder says that the job has no later one.
+    presumed_newest: Option<Timestamp>,
     /// The checkpoint from which some tables come, if this one has only their changes.
     pub(super) base: Option<CheckpointId>,
     /// The parameters of the operators by uid; `None` if an earlier version took the checkpoint.
@@ -88,15 +88,14 @@ impl RestoredJob {
         self.is_failover
     }
 
-    /// Sets if only the listing of its folder says that the job has no later checkpoint.
+    /// Sets the time of the checkpoint, if only the listing of its folder says that the job has no later one.
     #[doc(hidden)]
-    pub fn presumed_newest(mut self, is_presumed_newest: bool) -> Self {
-        self.is_presumed_newest = is_presumed_newest;
-        self
+    pub fn presuming_newest(self, presumed_newest: Option<Timestamp>) -> Self {
+        RestoredJob { presumed_newest, ..self }
     }
 
-    pub(crate) fn is_presumed_newest(&self) -> bool {
-        self.is_presumed_newest
+    pub(crate) fn presumed_newest(&self) -> Option<Timestamp> {
+        self.presumed_newest
     }
 
     /// Sets the storage of incremental snapshots and large files.

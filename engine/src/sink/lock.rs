@@ -35,8 +35,10 @@ impl<'a> LockContext<'a> {
         LockContext { job, operator, run, misses_checkpoint: false }
     }
 
-    pub(crate) fn missing_checkpoint(self, misses_checkpoint: bool) -> Self {
-        LockContext { misses_checkpoint, ..self }
+    /// Returns the context with another answer of [`LockContext::misses_checkpoint`].
+    #[doc(hidden)]
+    pub fn missing_checkpoint(&self, misses_checkpoint: bool) -> Self {
+        LockContext { misses_checkpoint, ..*self }
     }
 
     /// Returns `true` if the run was told to resume, and has found no checkpoint. If the sink's target has committed output,

@@ -7,6 +7,7 @@ use crate::build::OpenContext;
 use crate::checkpoint::{CheckpointId, CheckpointSettings, RestoredJob};
 use crate::error::{Error, Result};
 use crate::graph::{JobGraph, OperatorId};
+use crate::time::Timestamp;
 
 /// The job of a sink, and the checkpoint from which the attempt was restored.
 pub struct RecoveryContext<'a> {
@@ -47,10 +48,10 @@ impl<'a> RecoveryContext<'a> {
         self.from.is_some_and(RestoredJob::is_failover)
     }
 
-    /// Returns `true` if nobody has chosen the checkpoint, and it is merely the newest in its folder. If the sink's target has
-    /// output from after it, a later checkpoint is lost, and the sink should fail before it changes anything.
-    pub fn is_presumed_newest(&self) -> bool {
-        self.from.is_some_and(RestoredJob::is_presumed_newest)
+    /// Returns the time of the checkpoint, if nobody has chosen it and it is merely the newest in its folder. If the sink's target
+    /// has output from after it, a later checkpoint is lost, and the sink should fail before it changes anything.
+    pub fn presumed_newest(&self) -> Option<Timestamp> {
+        self.from?.presumed_newest()
     }
 
     /// Returns the checkpoint settings; `None` if the job takes no checkpoints.

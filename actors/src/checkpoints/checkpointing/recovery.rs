@@ -393,7 +393,7 @@ impl Checkpointing {
         let is_presumed_newest = matches!(self.restore, Restore::Latest) && self.ledger.is_none();
         let job = restore_job(loaded.job.renamed(&from.renames), storage, &from)
             .after_failover(is_failover)
-            .presumed_newest(is_presumed_newest);
+            .presuming_newest(is_presumed_newest.then_some(loaded.metadata.created));
         Restored { job: Arc::new(job), from, location }
     }
 

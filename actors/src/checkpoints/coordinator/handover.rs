@@ -168,6 +168,7 @@ impl Handler<SubtasksStarted> for CheckpointCoordinator {
         } else if let Some(interval) = interval {
             self.core.set_due(now + interval);
         }
+        self.delete_surplus(ctx);
         self.handle_event(Event::Tick, ctx);
         self.handle_early_requests(ctx);
     }

@@ -85,7 +85,10 @@ impl Attempts<'_> {
                 (Some((checkpointing, retained)), _) => {
                     let (restored, setup) =
                         read_checkpoint(&checkpointing, &job, ownership, retained, readers)?;
-                    start_deletions(checkpointing, &setup, retained, is_first);
+                    // One sweep for each process is enough, as most orphans come from earlier processes that died.
+                    if is_first {
+                        tokio::task::spawn_blocking(move || checkpointing.sweep(retained));
+                    }
                     (restored, Some(setup))
                 }
                 // Without checkpoints the job needs no token, so the job that wrote them can continue.
@@ -159,7 +162,8 @@ fn acquire_token(checkpointing: &Checkpointing, retain: u32) -> Result<FencingTo
     let synced = checkpointing.storage.sync_checkpoint("");
     let acquire = || FencingToken::acquire(checkpointing.storage.clone());
     let token = match acquire() {
-        Err(error) if is_disk_full(&error) => {
+        // A new master doesn't know yet which checkpoints its cluster holds.
+        Err(error) if is_disk_full(&error) && checkpointing.ledger.is_none() => {
             checkpointing.retire(retain, Duration::ZERO);
             acquire()
         }
@@ -169,29 +173,6 @@ fn acquire_token(checkpointing: &Checkpointing, retain: u32) -> Result<FencingTo
     // If both fail, the error of the token has the better advice.
     let token = token.and_then(|token| synced.map(|()| token));
     token.map_err(|error| checkpointing.unreadable(error))
-}
-
-/// Deletes in the background what earlier attempts and processes have left.
-fn start_deletions(
-    checkpointing: Checkpointing,
-    setup: &CheckpointSetup,
-    retain: u32,
-    is_first: bool,
-) {
-    // On a full disk, no checkpoint can complete and start this deletion. A new master may not know yet which checkpoints
-    // its cluster holds.
-    let knows_holds = !is_first || checkpointing.ledger.is_none();
-    let retires = knows_holds && setup.retained.len() > retain as usize;
-
-    tokio::task::spawn_blocking(move || {
-        if retires {
-            checkpointing.retire(retain, checkpointing.retention.grace);
-        }
-        // One sweep for each process is enough, as most orphans come from earlier processes that died.
-        if is_first {
-            checkpointing.sweep(retain);
-        }
-    });
 }
 
 /// Lets sources and sinks recover. Sinks commit the output that the checkpoint covers.

@@ -81,7 +81,8 @@ impl<T: Record> Sink<DeadLetter<T>> for LetterSink {
     }
 
     fn lock(&self, context: &LockContext<'_>) -> Result<Option<OutputLock>> {
-        Sink::<DeadLetter<T>>::lock(&self.files, context)
+        // A start without a checkpoint loses no letter here: it moves them aside.
+        Sink::<DeadLetter<T>>::lock(&self.files, &context.missing_checkpoint(false))
     }
 
     fn recover_in(

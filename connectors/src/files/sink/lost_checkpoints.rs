@@ -2,10 +2,11 @@
 
 use crate::files::staged::Committable;
 use std::collections::HashMap;
-use std::path::PathBuf;
-use tidegate_engine::checkpoint::CheckpointId;
+use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 use tidegate_engine::error::{Error, Result};
-use tidegate_engine::sink::LockContext;
+use tidegate_engine::sink::{LockContext, RecoveryContext};
+use tidegate_engine::time::Timestamp;
 
 /// The name of a part that a checkpoint has committed: `part-<subtask>-<restored checkpoint>-<number>-<writer>`.
 struct PartName<'a> {
@@ -28,16 +29,21 @@ pub(crate) fn no_checkpoint(context: &LockContext<'_>, part: &str) -> Error {
     let checkpoints = context.run().checkpoints.as_deref().unwrap_or_default();
     Error::user(format_args!(
         "could not resume: {checkpoints} has no checkpoint, but an earlier run has committed output, such as {part}; bring \
-         its checkpoints back, or empty the folder of the output to start from the beginning"
+         its checkpoints back, or start once without --restore to replace that output"
     ))
 }
 
-/// Fails if a later checkpoint than `restored` has committed one of these parts. `covered` are the committables of `restored`.
+/// Fails if the job resumes by itself, and a later checkpoint than its own has committed one of these parts. `covered` are the
+/// restored committables.
 pub(super) fn expect_no_later_part(
+    context: &RecoveryContext<'_>,
     parts: &[PathBuf],
-    restored: CheckpointId,
     covered: &[Vec<u8>],
 ) -> Result {
+    let Some((restored, taken)) = context.restored_from().zip(context.presumed_newest()) else {
+        return Ok(());
+    };
+
     let mut names = Vec::new();
     for committable in covered {
         if let Committable::PartFiles(files) = Committable::decode(committable)? {
@@ -52,7 +58,9 @@ pub(super) fn expect_no_later_part(
         let name = part.file_name().and_then(|name| PartName::parse(name.to_str()?));
         name.is_some_and(|name| {
             let last = last_numbers.get(name.writer);
-            name.restored == restored.0 || last.is_some_and(|last| name.number > *last)
+            // A job that went back to a savepoint uses the numbers of checkpoints again.
+            let follows_restore = name.restored == restored.0 && is_newer(part, taken);
+            follows_restore || last.is_some_and(|last| name.number > *last)
         })
     };
     let Some(part) = parts.iter().find(is_later) else {
@@ -64,4 +72,10 @@ pub(super) fn expect_no_later_part(
          checkpoint with --restore PATH, which repeats the output since then",
         part.display()
     )))
+}
+
+fn is_newer(file: &Path, time: Timestamp) -> bool {
+    let modified = file.metadata().and_then(|metadata| metadata.modified()).ok();
+    let since_epoch = modified.and_then(|modified| modified.duration_since(UNIX_EPOCH).ok());
+    since_epoch.is_some_and(|since_epoch| since_epoch.as_millis() as i64 >= time.0)
 }
