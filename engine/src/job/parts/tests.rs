@@ -1,3 +1,5 @@
+//! Changes of a job, and the state that each part gets afterwards.
+
 use super::*;
 use crate::checkpoint::CheckpointId;
 use crate::checkpoint::snapshot::OperatorSnapshot;
