@@ -52,7 +52,7 @@ class Joined:
             crate = external[str(number)]
             new = self.crate_of(crate["name"])
             if new != LOCAL:
-                self.crates[new] = crate
+                self.crates[new] = crate | {"path": "", "html_root_url": None}
             return new
 
         def renumber(value):
@@ -75,6 +75,9 @@ class Joined:
             is_own = item["crate_id"] == LOCAL
             item["links"] = {}
             item["docs"] = None
+            # The description is stored, and must not have the paths of one machine.
+            if item["span"] and item["span"]["filename"].startswith("/"):
+                item["span"] = None
             item["crate_id"] = new_crate(item["crate_id"])
             if "module" in item["inner"]:
                 item["inner"]["module"]["is_crate"] = False

@@ -115,7 +115,7 @@ CHECKS = [
     Part("package", Stage.COMPILERS, 50, paths=PACKAGING + r"|^\.ci/package", is_long=True),
     Part("docs", Stage.COMPILERS, 90, paths=r"\.md$"),
     Part("semver", Stage.COMPILERS, 160, paths=r"^\.ci/semver|/golden/api/", is_required=True),
-    Part("features", Stage.COMPILERS, 500, paths=r"Cargo\.toml$|/lib\.rs$|^\.ci/features", is_long=True),
+    Part("features", Stage.COMPILERS, 480, paths=r"Cargo\.toml$|/lib\.rs$|^\.ci/features", is_long=True),
     Part("doc-examples-crates", Stage.EXAMPLES, 70, builds=[SQL_PROGRAMS], paths=r"\.md$"),
     Part("doc-examples-engine", Stage.EXAMPLES, 180, paths=r"^engine/src/(api|window|state|lib)", is_long=True),
     Part("dist-check", Stage.EXAMPLES, 15, builds=[SQL_PROGRAMS], paths=PACKAGING),
