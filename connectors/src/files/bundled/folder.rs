@@ -147,6 +147,14 @@ impl Folder {
         )))
     }
 
+    /// Makes the name of a file survive a loss of power.
+    pub fn sync_name(&self, path: &str) -> Result {
+        match &self.bucket {
+            Some(_) => Ok(()),
+            None => sync_folder(folder_of(path.as_ref())),
+        }
+    }
+
     pub fn delete(&self, path: &str) -> Result {
         match &self.bucket {
             Some(bucket) => bucket.delete(path).map_err(failure("delete", path)),

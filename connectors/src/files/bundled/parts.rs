@@ -47,6 +47,8 @@ impl<F: PartFormat> Parts<F> {
     fn exists(&self, stem: &str, bundle: &Bundle) -> Result<bool> {
         for part in self.folder.starting_with(stem)? {
             if end_of_part(&part) >= Some(bundle.end()) {
+                // That attempt may have died before its sync, and the next checkpoint no longer has these rows.
+                self.folder.sync_name(&part)?;
                 return Ok(true);
             }
             // A run from an older checkpoint has closed the same bundle earlier. The new file has these rows, too.

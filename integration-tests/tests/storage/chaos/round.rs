@@ -19,7 +19,8 @@ const EARLY_SYNCS: u32 = 20;
 const ALL_SYNCS: u32 = 120;
 /// MinIO refuses requests from a clock that is 15 minutes off.
 const CLOCK_ERROR_SECONDS: i64 = 600;
-const DISK_BYTES: usize = 32 << 20;
+/// More than the small disk holds.
+const FILLER_BYTES: usize = 33 << 20;
 
 pub struct Round {
     dice: Rng,
@@ -161,7 +162,7 @@ impl Round {
 
         let process = self.start_and_hold(&[]);
         self.events.push(format!("{name} is full"));
-        fs::write(folder.join("filler"), vec![7; DISK_BYTES]).expect_err("the disk is too small");
+        fs::write(folder.join("filler"), vec![7; FILLER_BYTES]).expect_err("the disk is too small");
         process.order(Next::Read);
 
         if let End::Failed(error) = self.wait(process) {
