@@ -117,7 +117,7 @@ CHECKS = [
     Part("semver", Stage.COMPILERS, 160, paths=r"^\.ci/semver|/golden/api/", is_required=True),
     Part("features", Stage.COMPILERS, 480, paths=r"Cargo\.toml$|/lib\.rs$|^\.ci/features", is_long=True),
     Part("doc-examples-crates", Stage.EXAMPLES, 70, builds=[SQL_PROGRAMS], paths=r"\.md$"),
-    Part("doc-examples-engine", Stage.EXAMPLES, 180, paths=r"^engine/src/(api|window|state|lib)", is_long=True),
+    Part("doc-examples-engine", Stage.EXAMPLES, 130, paths=r"^engine/src/(api|window|state|lib)", is_long=True),
     Part("dist-check", Stage.EXAMPLES, 15, builds=[SQL_PROGRAMS], paths=PACKAGING),
     Part("cargo-test", Stage.ALONE, 540, paths=r"Cargo\.toml$|^\.cargo/|^examples/|/front_door/", is_long=True),
 ]
@@ -150,7 +150,7 @@ SYSTEMS = [
         builds=[SQL_PROGRAMS],
         paths=LAKES,
     ),
-    Part("storage", Stage.SYSTEMS, 90, integration("storage"), ["lake"], paths=STORAGE),
+    Part("storage", Stage.SYSTEMS, 70, integration("storage"), ["lake"], paths=STORAGE),
     Part("connector-suite", Stage.SYSTEMS, 110, integration("suite"), ["kafka", "lake", "postgres"], paths=CONNECTORS),
     Part(
         "changes",
@@ -183,13 +183,13 @@ ALONE = [
     Part(
         "new-crates",
         Stage.ALONE,
-        110,
+        180,
         groups.NEW_CRATES,
         paths=PACKAGING + "|compile_errors|rocksdb_command|/tidegate/rocksdb|tutorial",
         is_required=True,
     ),
-    Part("timeouts", Stage.ALONE, 120, groups.TIMEOUTS, ["kafka"], paths=PACE, threads=3),
-    Part("timing", Stage.ALONE, 120, groups.TIMING, builds=[SQL_PROGRAMS], paths=PACE, threads=1),
+    Part("timeouts", Stage.ALONE, 50, groups.TIMEOUTS, ["kafka"], paths=PACE, threads=3),
+    Part("timing", Stage.ALONE, 70, groups.TIMING, builds=[SQL_PROGRAMS], paths=PACE, threads=1),
 ]
 
 SERVERS = ["kafka", "postgres"]
@@ -210,11 +210,11 @@ LONG = [
     Part("long-kafka", Stage.SYSTEMS, 80, groups.LONG_KAFKA, ["kafka"], paths="kafka", is_long=True),
     Part("long-lakes", Stage.SYSTEMS, 100, groups.LONG_LAKES, WITH_LAKE, [SQL_PROGRAMS], LAKES, is_long=True),
     Part("benchmarks", Stage.SYSTEMS, 25, [Tests("benchmarks::*")], paths="/benchmarks/nexmark/", is_long=True),
-    Part("long-silence", Stage.ALONE, 180, groups.LONG_SILENCE, WITH_LAKE, paths=CONNECTORS, is_long=True, threads=1),
+    Part("long-silence", Stage.ALONE, 160, groups.LONG_SILENCE, WITH_LAKE, paths=CONNECTORS, is_long=True, threads=1),
     Part(
         "long-timing",
         Stage.ALONE,
-        180,
+        160,
         groups.LONG_TIMING,
         servers=["kafka"],
         paths=f"{REST}|autoscal|state_backend|_speed",
