@@ -119,7 +119,7 @@ CHECKS = [
     Part("doc-examples-crates", Stage.EXAMPLES, 70, builds=[SQL_PROGRAMS], paths=r"\.md$"),
     Part("doc-examples-engine", Stage.EXAMPLES, 130, paths=r"^engine/src/(api|window|state|lib)", is_long=True),
     Part("dist-check", Stage.EXAMPLES, 15, builds=[SQL_PROGRAMS], paths=PACKAGING),
-    Part("cargo-test", Stage.ALONE, 540, paths=r"Cargo\.toml$|^\.cargo/|^examples/|/front_door/", is_long=True),
+    Part("cargo-test", Stage.ALONE, 320, paths=r"Cargo\.toml$|^\.cargo/|^examples/|/front_door/", is_long=True),
 ]
 
 SYSTEMS = [

@@ -54,7 +54,8 @@ pub enum Found<R> {
 pub trait LookupStream<T: Clone + Send + 'static>: Sized {
     /// Pairs each record with each row of its key, or with `None` if there is no row. Records keep their order.
     ///
-    /// ```no_run
+    #[cfg_attr(feature = "postgres", doc = "```no_run")]
+    #[cfg_attr(not(feature = "postgres"), doc = "```ignore")]
     /// use tidegate::{connectors::PostgresLookup, prelude::*};
     ///
     /// #[derive(Clone, serde::Deserialize)]

@@ -12,7 +12,8 @@ pub struct Tls {
 impl Tls {
     /// Trusts the authorities that the system trusts.
     ///
-    /// ```
+    #[cfg_attr(feature = "kafka", doc = "```")]
+    #[cfg_attr(not(feature = "kafka"), doc = "```ignore")]
     /// use tidegate::connectors::{KafkaSource, Tls};
     ///
     /// let payments = KafkaSource::string().bootstrap_servers("kafka:9093").topic("payments");
@@ -24,7 +25,8 @@ impl Tls {
 
     /// Trusts only the authorities in this file. The job doesn't start if it can't be read.
     ///
-    /// ```
+    #[cfg_attr(feature = "kafka", doc = "```")]
+    #[cfg_attr(not(feature = "kafka"), doc = "```ignore")]
     /// use tidegate::connectors::{KafkaSource, Tls};
     ///
     /// let payments = KafkaSource::string().bootstrap_servers("kafka:9093").topic("payments");
@@ -38,7 +40,8 @@ impl Tls {
 
     /// Authenticates the client with a certificate and its private key.
     ///
-    /// ```no_run
+    #[cfg_attr(feature = "kafka", doc = "```no_run")]
+    #[cfg_attr(not(feature = "kafka"), doc = "```ignore")]
     /// use tidegate::connectors::{KafkaSource, Tls};
     ///
     /// let tls = Tls::new().authority("ca.pem").certificate("client.pem", "client.key");
