@@ -23,6 +23,11 @@ impl Checksum {
     pub fn end(running: &Running) -> Self {
         Checksum(running.0.digest())
     }
+
+    /// Fails unless a local file with this checksum was `read` with the same one.
+    pub fn expect(self, read: Checksum) -> Result<(), String> {
+        if read == self { Ok(()) } else { Err("it has changed since it was written".to_owned()) }
+    }
 }
 
 /// A checksum of bytes that arrive in chunks.

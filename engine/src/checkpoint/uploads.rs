@@ -65,6 +65,11 @@ pub trait LocalFiles: Send + Sync {
         Ok(Box::new(Cursor::new(self.read(name)?)))
     }
 
+    /// Fails if a file has changed since it was written. `read` is the checksum of what an upload has read.
+    fn verify(&self, _name: &str, _read: Checksum) -> Result<(), String> {
+        Ok(())
+    }
+
     /// Returns a file as it is on the disk, if it has exactly this content and its checksum is known.
     fn linkable(&self, _name: &str) -> Option<LinkableFile<'_>> {
         None
@@ -332,7 +337,11 @@ impl<'a> Uploader<'a> {
             progress::step_done();
         }
 
-        let file = FileRef { path: path.to_owned(), length, checksum: Checksum::end(&hash) };
+        // With a fresh checksum, a damaged file would pass for intact until a restore needs it.
+        let checksum = Checksum::end(&hash);
+        self.local.verify(name, checksum).map_err(unreadable)?;
+
+        let file = FileRef { path: path.to_owned(), length, checksum };
         Ok(SharedFile { name: name.to_owned(), since: self.id, file })
     }
 }

@@ -13,6 +13,7 @@ pub(crate) mod compaction;
 
 use super::disk_space;
 use super::error::failed;
+use super::integrity::Integrity;
 use super::layout::{LAYOUT_FAMILY, LAYOUT_KEY, ShardLayout};
 use super::local_copies::HeldCopies;
 use super::options::WRITE_BUFFERS;
@@ -48,6 +49,7 @@ pub struct Database {
     /// Files that the checkpoint storage has.
     pub(super) uploaded_files: UploadedFiles,
     pub(super) copies: Arc<HeldCopies>,
+    pub(super) integrity: Arc<Integrity>,
     /// Size of the state log in front of the database, and the number of keys that only the log has.
     pub(super) log_bytes: AtomicU64,
     pub(super) log_keys: AtomicU64,
@@ -103,6 +105,7 @@ impl Database {
             compactor: Compactor::default(),
             uploaded_files: UploadedFiles::default(),
             copies: Arc::new(HeldCopies::new(backend.copies.clone())),
+            integrity: Arc::default(),
             log_bytes: AtomicU64::new(0),
             log_keys: AtomicU64::new(0),
             #[cfg(test)]

@@ -2,10 +2,12 @@
 
 use super::database::Database;
 use super::database::backend::Backend;
+use super::integrity::Integrity;
 use super::jobs::Jobs;
 use super::layout::{LAYOUT_FAMILY, group_of};
 use super::local_copies::HeldCopies;
 use super::log::Backlog;
+use super::manifest::TableChecksums;
 use super::shards::Shards;
 use crate::system::failpoints::failpoint;
 use rocksdb::checkpoint::Checkpoint;
@@ -16,7 +18,7 @@ use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
 use std::sync::{Arc, Weak};
 use tidegate_engine::checkpoint::backing_store::Export;
 use tidegate_engine::checkpoint::incremental::{Local, LocalFiles};
-use tidegate_engine::checkpoint::{FilesIndex, IncrementalSnapshot, UploadedFiles};
+use tidegate_engine::checkpoint::{Checksum, FilesIndex, IncrementalSnapshot, UploadedFiles};
 use tidegate_engine::error::Result;
 
 /// Formats of the files: of an undivided state, and of a state with shards.
@@ -43,6 +45,8 @@ impl ThreadExport {
         backlog: Option<Result<Backlog>>,
         jobs: &mut Jobs,
     ) -> Result<Self> {
+        shards.database.integrity.check()?;
+
         let (send, result) = sync_channel(1);
         let allows_writes = backlog.is_some();
         let exported = shards.clone();
@@ -106,6 +110,8 @@ impl Export for ThreadExport {
 struct Links {
     folder: PathBuf,
     names: Vec<String>,
+    checksums: TableChecksums,
+    integrity: Arc<Integrity>,
     stored: UploadedFiles,
     copies: Weak<HeldCopies>,
     /// Keeps the parent folder.
@@ -146,6 +152,10 @@ impl LocalFiles for Links {
         let path = self.folder.join(name);
         let file = fs::File::open(&path).map_err(|error| format!("{}: {error}", path.display()))?;
         Ok(Box::new(file))
+    }
+
+    fn verify(&self, name: &str, read: Checksum) -> Result<(), String> {
+        self.integrity.verify(&self.folder.join(name), read, &self.checksums)
     }
 
     fn has_uploaded(&self, name: &str, path: &str) {
@@ -190,6 +200,8 @@ fn export(shards: &Shards, backlog: Option<Backlog>) -> Result<IncrementalSnapsh
     let mut links = Links {
         folder: database.backend.fresh_folder("links").map_err(|error| error.to_string())?,
         names: Vec::new(),
+        checksums: TableChecksums::new(),
+        integrity: database.integrity.clone(),
         stored: database.uploaded_files.clone(),
         copies: Arc::downgrade(&database.copies),
         _backend: database.backend.clone(),
@@ -204,8 +216,11 @@ fn export(shards: &Shards, backlog: Option<Backlog>) -> Result<IncrementalSnapsh
     database.compactor.has_files(compacted);
     failpoint!("state_backend::after_links");
 
-    let manifest = read_folder(&links.folder, &mut links.names)
+    let (name, content) = read_folder(&links.folder, &mut links.names)
         .map_err(|error| format!("{}: {error}", links.folder.display()))?;
+    links.checksums = database.integrity.read_manifest(&database.path().join(&name), &content)?;
+    let manifest = [name.as_bytes(), b"\n", &content].concat();
+
     let index = FilesIndex {
         format: FORMATS[usize::from(shards.layout().is_divided())].to_owned(),
         groups: occupied(shards)?,
@@ -220,17 +235,16 @@ fn export(shards: &Shards, backlog: Option<Backlog>) -> Result<IncrementalSnapsh
     })
 }
 
-/// Adds the table files of a folder to `names`. Returns the manifest, after a line with its name.
-fn read_folder(folder: &Path, names: &mut Vec<String>) -> std::io::Result<Vec<u8>> {
-    let mut manifest = Vec::new();
+/// Adds the table files of a folder to `names`. Returns the name and the content of the manifest.
+fn read_folder(folder: &Path, names: &mut Vec<String>) -> std::io::Result<(String, Vec<u8>)> {
+    let mut manifest = Default::default();
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
         if name.ends_with(TABLE_FILE) {
             names.push(name);
         } else if name.starts_with(MANIFEST) {
-            manifest = format!("{name}\n").into_bytes();
-            manifest.extend(fs::read(entry.path())?);
+            manifest = (name, fs::read(entry.path())?);
         }
     }
 

@@ -38,6 +38,7 @@ pub(super) fn import(empty: &Shards, files: &RestoredFiles<'_>) -> Result<Option
     copies.keep_all(&folder, &image.index.files);
     let (database, layout) = open(empty, files, folder)?;
     database.copies.take_over(copies);
+    database.integrity.begin_with(&image.index.files);
 
     failpoint!("state_backend::before_clip");
     clip(&database, &layout, files, image)?;

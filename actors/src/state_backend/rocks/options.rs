@@ -48,8 +48,9 @@ const TABLE_BYTES_PER_JOB: u64 = 256 << 20;
 /// Bytes that a compaction reads ahead in each of its files, of which it may have hundreds.
 const COMPACTION_READ_BYTES: usize = 256 << 10;
 /// The options for which the crate has no setter. A database closes without writing its buffers to files, which are deleted
-/// next, and starts a new manifest once that has doubled.
-const FURTHER_OPTIONS: &str = "avoid_flush_during_shutdown=true;max_manifest_space_amp_pct=100";
+/// next. It starts a new manifest once that has doubled, and records the checksum of each file there.
+const FURTHER_OPTIONS: &str = "avoid_flush_during_shutdown=true;max_manifest_space_amp_pct=100;\
+                               file_checksum_gen_factory=FileChecksumGenCrc32cFactory";
 
 /// Returns the number of sorted runs at which RocksDB itself compacts a shard.
 pub(super) fn shard_compaction_trigger(shard: u32) -> u32 {

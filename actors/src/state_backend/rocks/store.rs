@@ -80,6 +80,7 @@ impl BackingStore for RocksStore {
     }
 
     fn maintain(&mut self) -> Result {
+        self.shards.database.integrity.check()?;
         self.shards.database.backend.resources.memory.rebalance();
         match &mut self.front {
             Front::Buffers => self.jobs.is_busy().map(drop),

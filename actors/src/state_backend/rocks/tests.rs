@@ -4,6 +4,7 @@ mod buffer;
 mod division;
 mod filter;
 mod incremental;
+mod integrity;
 mod log;
 pub(crate) mod model;
 mod rehash;

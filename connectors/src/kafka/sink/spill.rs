@@ -13,7 +13,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use tidegate_engine::checkpoint::{LinkableFile, LocalFiles, UploadedFiles};
+use tidegate_engine::checkpoint::{Checksum, LinkableFile, LocalFiles, UploadedFiles};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::sync::Mutex;
 
@@ -192,6 +192,10 @@ impl LocalFiles for Kept {
     fn open(&self, name: &str) -> Result<Box<dyn Read>, String> {
         let spilled = self.files.get(name).ok_or("it is not there")?;
         Ok(Box::new(spilled.open()))
+    }
+
+    fn verify(&self, name: &str, read: Checksum) -> Result<(), String> {
+        self.files.get(name).ok_or("it is not there")?.segment.checksum.expect(read)
     }
 
     fn linkable(&self, name: &str) -> Option<LinkableFile<'_>> {

@@ -7,7 +7,7 @@ use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
-use tidegate_engine::checkpoint::codec;
+use tidegate_engine::checkpoint::{Checksum, codec};
 use tidegate_engine::error::{Error, Result};
 
 /// The size at which the next segment gets a new file. A file is deleted with its last segment.
@@ -70,6 +70,7 @@ pub(crate) struct Segment {
     file: Arc<File>,
     offset: u64,
     pub length: u64,
+    pub checksum: Checksum,
 }
 
 impl Segment {
@@ -79,7 +80,7 @@ impl Segment {
             io::ErrorKind::StorageFull.into()
         )));
         let (file, offset) = match previous {
-            Some(Segment { file, offset, length }) if offset + length < FILE_BYTES => {
+            Some(Segment { file, offset, length, .. }) if offset + length < FILE_BYTES => {
                 (file.clone(), offset + length)
             }
             _ => (Arc::new(tempfile::tempfile().map_err(disk_error)?), 0),
@@ -87,7 +88,7 @@ impl Segment {
 
         file.write_all_at(bytes, offset).map_err(disk_error)?;
         fail::fail_point!("bundle::after_segment");
-        Ok(Segment { file, offset, length: bytes.len() as u64 })
+        Ok(Segment { file, offset, length: bytes.len() as u64, checksum: Checksum::of(bytes) })
     }
 
     pub fn read(&self, range: Range<u64>) -> Result<Vec<u8>> {

@@ -5,7 +5,7 @@ use crate::kit::writer_thread::{BlockingWriter, WriterThread};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use tidegate_engine::checkpoint::{LocalFiles, UploadedFiles};
+use tidegate_engine::checkpoint::{Checksum, LocalFiles, UploadedFiles};
 use tidegate_engine::error::Result;
 use tidegate_engine::waker::Waker;
 
@@ -100,6 +100,10 @@ impl LocalFiles for SegmentFiles {
     fn read(&self, name: &str) -> Result<Vec<u8>, String> {
         let segment = &self.segments[name];
         segment.read(0..segment.length).map_err(|error| error.to_string())
+    }
+
+    fn verify(&self, name: &str, read: Checksum) -> Result<(), String> {
+        self.segments[name].checksum.expect(read)
     }
 
     fn are_rarely_restored(&self) -> bool {

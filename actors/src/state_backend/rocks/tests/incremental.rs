@@ -35,8 +35,21 @@ pub(super) fn save(
     id: u64,
     parallelism: u32,
     storage: &MemoryStorage,
-    mut between: impl FnMut(&mut Table),
+    between: impl FnMut(&mut Table),
 ) -> (OperatorSnapshot, u64) {
+    let mut image = export(table, id, parallelism, between);
+    let fresh = upload_files(storage, CheckpointId(id), &mut image).expect("stores");
+    let bytes = fresh.iter().map(|file| file.length).sum();
+    (image.operators.remove(0), bytes)
+}
+
+/// Does the same up to the upload.
+pub(super) fn export(
+    table: &mut Table,
+    id: u64,
+    parallelism: u32,
+    mut between: impl FnMut(&mut Table),
+) -> TaskStateSnapshot {
     let mut capture = SnapshotBuilder::new(GROUPS).incremental(true);
     let frozen = StateVisitor::start_snapshot(&mut capture).keyed("values", table);
     frozen.expect("freezes");
@@ -45,17 +58,14 @@ pub(super) fn save(
         let saved = StateVisitor::save(&mut capture, 100).keyed("values", table);
         saved.expect("saves");
     }
-    let mut image = TaskStateSnapshot {
+    TaskStateSnapshot {
         barrier: Barrier::checkpoint(id),
         task: 0,
         subtask: 0,
         operators: vec![super::image(capture, parallelism)],
         timing: Timing::default(),
         positions: Vec::new(),
-    };
-    let fresh = upload_files(storage, CheckpointId(id), &mut image).expect("stores");
-    let bytes = fresh.iter().map(|file| file.length).sum();
-    (image.operators.remove(0), bytes)
+    }
 }
 
 pub(super) fn completed(id: u64) -> Notice {
