@@ -22,6 +22,7 @@ UNUSED_EXAMPLES = {
     "changes_bench",
     "format_bench",
     "kafka_bench",
+    "key_sizes",
     "large_key",
     "parquet_bench",
     "real_jobs",

@@ -47,12 +47,16 @@ worker-memory: setup-test ## Print the memory of ten workers under back pressure
 GROWTH = program=$${TIDEGATE_GROWTH:-$$(.ci/example accounts full)} && cargo build $(NO_SQL) --bins --example accounts --example trickle \
   && TIDEGATE_GROWTH=$$program cargo test $(NO_SQL)
 
-growth: growth-keys ## Count a job's bytes, requests, threads and memory, and repeat with ten times its parallelism, state and age
+growth: growth-keys growth-sizes ## Count a job's bytes, requests, threads and memory, and repeat with ten times its parallelism, state and age
 	@$(GROWTH) --test recovery --test kafka -- --include-ignored --nocapture --quiet --test-threads 1 growth::
 
 growth-keys: setup-test ## Measure one large key; FIGURES chooses among operators, size, sorting and flink
 	cargo build $(FAST) --exclude engine-docs --bin tidegate-sql --example large_key
 	TIDEGATE_PROGRAMS=$(CARGO_TARGET_DIR)/release python3 -B integration-tests/sql/growth.py $(or $(FIGURES),operators size sorting frames)
+
+growth-sizes: setup-test ## Measure state beyond memory at each size of a key, with short and long rows; ONLY=text chooses jobs
+	cargo build $(FAST) --exclude engine-docs --bin tidegate-sql --example key_sizes
+	TIDEGATE_PROGRAMS=$(CARGO_TARGET_DIR)/release python3 -B integration-tests/sql/key_sizes.py --only '$(ONLY)'
 
 growth-cluster: export TIDEGATE_GROWTH_MEGABYTES = $(MEGABYTES)
 growth-cluster: export TIDEGATE_GROWTH_CHECKPOINTS = $(CHECKPOINTS)

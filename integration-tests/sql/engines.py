@@ -53,15 +53,15 @@ def newest_checkpoint(state: Path) -> int:
     return max((int(number) for number in numbers if number.isdigit()), default=0)
 
 
-def run_through_kill(script: str, rate: int, *more: str, program: str = SQL) -> str:
-    """Kills the job after its third checkpoint, and resumes it with another parallelism."""
+def run_through_kill(script: str, rate: int, *more: str, program: str = SQL, after: int = 3) -> str:
+    """Kills the job after some checkpoints, and resumes it with another parallelism."""
     state = folder()
     options = [f"--checkpoint-dir={state}", "--checkpoint-interval=100", *more]
     command = [program, saved(script), "--progress=off", "--parallelism=2", f"--source-rate={rate}", *options]
 
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as job:
         try:
-            wait_until(lambda: job.poll() is not None or newest_checkpoint(state) > 3)
+            wait_until(lambda: job.poll() is not None or newest_checkpoint(state) > after)
             assert job.poll() is None, "the job has ended before the kill"
         finally:
             job.kill()

@@ -5,6 +5,7 @@ import json
 import subprocess
 import unittest
 from collections import Counter
+from collections.abc import Callable
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -12,6 +13,7 @@ from typing import Any
 from engines import (
     HERE,
     PROGRAMS,
+    Rows,
     applied,
     attempt,
     counted,
@@ -49,18 +51,17 @@ def imported(savepoint: object, name: str, row: object, *options: str) -> Path:
     return new
 
 
-def sum_through_kill(kind: str) -> int:
-    """Stores 10,000 numbers under one key. By the kill, they are enough for pages."""
+def printed_through_kill(example: str, *arguments: str) -> str:
+    """Returns what the second run prints. By the kill, the first has enough rows for pages."""
     checkpoints = folder()
-    command = [f"{PROGRAMS}/examples/large_key", kind, "10000", "--progress=off", f"--checkpoint-dir={checkpoints}", *LITTLE_MEMORY]
+    command = [f"{PROGRAMS}/examples/{example}", *arguments, "--progress=off", f"--checkpoint-dir={checkpoints}", *LITTLE_MEMORY]
     with subprocess.Popen([*command, "--parallelism=2", "--source-rate=1000", "--checkpoint-interval=200"]) as job:
         try:
             wait_until(lambda: job.poll() is not None or newest_checkpoint(checkpoints) > 6)
         finally:
             job.kill()
 
-    printed = subprocess.check_output([*command, "--parallelism=3", "--restore=latest"], text=True)
-    return int(printed.split()[-1])
+    return subprocess.check_output([*command, "--parallelism=3", "--restore=latest"], text=True)
 
 
 class LargeKeys(unittest.TestCase):
@@ -139,7 +140,47 @@ class LargeKeys(unittest.TestCase):
 
     def test_maps_in_rust_are_exact_through_a_kill_and_a_rescale(self) -> None:
         for kind in ("sorted-state", "map-state"):
-            self.assertEqual(sum_through_kill(kind), sum(range(10_000)), kind)
+            self.assertEqual(int(printed_through_kill("large_key", kind, "10000").split()[-1]), sum(range(10_000)), kind)
+
+    def test_long_rows_are_exact_through_a_kill_and_a_rescale(self) -> None:
+        """Their keys have tails behind much shorter heads than usual."""
+        text = "".join(f"{number % 150},{number},{number * 7919 % 3001:x<1500}\n" for number in range(3000))
+        job = f"""CREATE TABLE e (k BIGINT, v BIGINT, s STRING, t AS TO_TIMESTAMP_LTZ(v, 3), WATERMARK FOR t AS t - INTERVAL '1' DAY)
+            {files(saved(text, "rows.csv"), "csv")}"""
+        changing = "(SELECT MOD(v, 2400) id, max(k) k, max(s) s, sum(v) total FROM e GROUP BY MOD(v, 2400))"
+        queries = [
+            "SELECT a.v, a.s FROM e a JOIN (SELECT k FROM e WHERE v >= 2850) b ON a.k = b.k",
+            f"SELECT total, s FROM {changing} a JOIN (SELECT k FROM e WHERE v >= 2850) b ON a.k = b.k",
+            "SELECT a.v, a.s FROM e a JOIN e b ON a.k = b.k AND b.t BETWEEN a.t AND a.t + INTERVAL '0.2' SECOND",
+            "SELECT v, min(s) OVER (PARTITION BY k ORDER BY t ROWS 3 PRECEDING) FROM e",
+            f"SELECT total, s FROM (SELECT *, ROW_NUMBER() OVER (PARTITION BY k ORDER BY total) n FROM {changing}) WHERE n <= 3",
+            f"SELECT count(DISTINCT s), min(s) FROM {changing} GROUP BY MOD(k, 20)",
+        ]
+
+        def results(run_job: Callable[[str], object]) -> list[Rows]:
+            outputs = [folder() for _ in queries]
+            targets = (f"CREATE TABLE q{number} (x BIGINT, y STRING) {files(output, 'debezium-json')}" for number, output in enumerate(outputs))
+            run_job(job + "".join(targets) + "".join(f"INSERT INTO q{number} {query};" for number, query in enumerate(queries)))
+            return [applied(output) for output in outputs]
+
+        in_memory = results(lambda text: run(text, "--state-backend=memory"))
+        self.assertTrue(all(in_memory))
+        self.assertTrue(results(lambda text: run_through_kill(text, 1000, *LITTLE_MEMORY, after=12)) == in_memory)
+
+    def test_maps_of_long_values_keep_their_lengths_through_a_kill_and_a_rescale(self) -> None:
+        for kind in ("sorted-state", "map-state"):
+            self.assertEqual(printed_through_kill("key_sizes", kind, "6000", "20", "1500"), "", kind)
+
+    def test_tools_read_and_change_a_key_with_long_rows(self) -> None:
+        rows = "".join(f"{key:x<1500},{value},0,1000\n" for value in range(400) for key in "ab")
+        joined = "SELECT l.k, l.v, r.v FROM e l JOIN e r ON l.w = r.v WHERE r.w = 1"
+        savepoint = run_until(script(rows + "last,0,0,1000\n", joined), ["[last, 0, 0]"], *LITTLE_MEMORY)
+        self.assertIn(b"$heads of entries", (Path(savepoint) / "_metadata").read_bytes())
+        self.assertNotIn("$heads", state("list", savepoint))
+
+        other = {"key": {"Int": 7}, "value": {"due": None, "content": [[], []]}}
+        changed = imported(savepoint, JOINED, other, "--merge")
+        run_until(script("c,0,1,1000\n", joined), ["x, 399, 0]"], f"--restore={changed}", "--state-backend=memory")
 
     def test_order_by_merges_its_runs(self) -> None:
         lines = [f"{number * 7919 % 30011},{'x' * 500}" for number in range(30_000)]

@@ -148,6 +148,11 @@ impl<'a> StateVisitor<'a> {
         matches!(self.0, Mode::Spill(_))
     }
 
+    /// Returns `true` at a barrier, when states without keys are saved.
+    pub(crate) fn starts_snapshot(&self) -> bool {
+        matches!(self.0, Mode::StartSnapshot(_))
+    }
+
     /// Returns `true` if a person asks about the state, to whom the operator's bookkeeping means nothing.
     pub(crate) fn answers_query(&self) -> bool {
         matches!(self.0, Mode::Read(_))

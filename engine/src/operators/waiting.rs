@@ -5,7 +5,7 @@
 use crate::checkpoint::{Key, StateValue};
 use crate::error::Result;
 use crate::stage::{Collector, EmitBudget};
-use crate::state::paged::{LIMITS, Pages, Tree};
+use crate::state::paged::{Pages, Tree};
 use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
@@ -31,7 +31,8 @@ impl<T> Default for Waiting<T> {
 
 impl<T: StateValue> Waiting<T> {
     #[inline]
-    pub fn push<K: Key>(&mut self, tail: Tail<'_, K, T>, at: Timestamp, record: T) -> Result {
+    pub fn push<K: Key>(&mut self, mut tail: Tail<'_, K, T>, at: Timestamp, record: T) -> Result {
+        tail.count_new(&record);
         self.records.push(Held { at, arrival: self.arrivals, record });
         self.arrivals += 1;
         if self.records.len() > 2 * tail.head_capacity() { self.cut(tail) } else { Ok(()) }
@@ -41,7 +42,7 @@ impl<T: StateValue> Waiting<T> {
     #[cold]
     fn cut<K: Key>(&mut self, mut tail: Tail<'_, K, T>) -> Result {
         let mut in_order = std::mem::take(&mut self.records).into_sorted_vec().into_iter().rev();
-        self.records.extend(in_order.by_ref().take(LIMITS.head));
+        self.records.extend(in_order.by_ref().take(tail.kept_in_head()));
         in_order.try_for_each(|held| tail.insert_new((held.at, held.arrival), held))
     }
 

@@ -171,6 +171,7 @@ impl Import<'_> {
                             self.change(saved, operator, state.kind, identities.clone())?;
                         fill(state, operator, blocks)?;
                     } else if operator.uid == self.state.uid
+                        && state.kind == StateKind::Keyed
                         && owner_of(&state.name) == Some(self.state.name)
                     {
                         let page_type = described(&entry_type)?.clone();

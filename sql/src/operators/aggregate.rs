@@ -174,7 +174,8 @@ impl Tails {
     /// Drops those of a group that ends.
     fn clear(&mut self, key: &Value, group: &mut Group) -> Result {
         let mut heads = group.accumulators.iter_mut().filter_map(Accumulator::counts);
-        if heads.any(|head| head.len() >= LIMITS.head) { self.0.clear(key, &[]) } else { Ok(()) }
+        let min_head = self.0.min_head();
+        if heads.any(|head| head.len() >= min_head) { self.0.clear(key, &[]) } else { Ok(()) }
     }
 }
 

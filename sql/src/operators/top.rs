@@ -293,7 +293,8 @@ impl Logic for Top {
     ) -> Result {
         let rows = entry.content.take().unwrap_or_default();
         if context.emits_at_once() {
-            return if rows.len() < LIMITS.head { Ok(()) } else { overflow.pages.clear(key) };
+            let may_have_tail = rows.len() >= overflow.pages.tails.min_head();
+            return if may_have_tail { overflow.pages.clear(key) } else { Ok(()) };
         }
         if let Timing::InEventTime { .. } = context.timing
             && !rows.is_empty()
@@ -313,6 +314,8 @@ impl Logic for Top {
 
     fn overflow_state(&self, overflow: &mut Overflow, state: &mut StateVisitor<'_>) -> Result {
         let has_tails = self.retracts || self.limit > LIMITS.head;
+        // An edit may leave the step without tails, and must find its result in the heads then.
+        overflow.pages.tails.keep_in_heads(self.limit);
         overflow.pages.state::<Timed<Rows>>(has_tails, self.retracts, state)
     }
 }

@@ -10,8 +10,12 @@ use crate::hash::part_hash;
 use crate::memory::{prefetch, search_uncached};
 use crate::state::{BackedTable, Size};
 
-/// The size from which a leaf splits, however few items it has.
-const MAX_LEAF_BYTES: usize = 32 << 10;
+/// The sizes at which a page splits.
+#[derive(Clone, Copy)]
+pub(super) struct Capacity {
+    pub items: usize,
+    pub leaf_bytes: usize,
+}
 
 /// The pages of one key.
 pub(super) struct KeyPages<'a, K, S, V> {
@@ -146,7 +150,7 @@ pub struct Cursor<'a, K, S, V> {
     pages: KeyPages<'a, K, S, V>,
     name: &'a [u32],
     header: Header,
-    page_items: usize,
+    capacity: Capacity,
     /// The branches above the leaf, each with the position of the child that leads there.
     trail: &'a mut Vec<(u64, usize)>,
     page: u64,
@@ -159,7 +163,7 @@ impl<'a, K: Key, S: StateValue + Clone, V: StateValue> Cursor<'a, K, S, V> {
     pub(super) fn at_root(
         mut pages: KeyPages<'a, K, S, V>,
         name: &'a [u32],
-        page_items: usize,
+        capacity: Capacity,
         order: u64,
         trail: &'a mut Vec<(u64, usize)>,
     ) -> Result<Self> {
@@ -173,7 +177,7 @@ impl<'a, K: Key, S: StateValue + Clone, V: StateValue> Cursor<'a, K, S, V> {
             pages,
             name,
             header,
-            page_items,
+            capacity,
             trail,
             page: header.root.page,
             offset: 0,
@@ -320,9 +324,9 @@ impl<'a, K: Key, S: StateValue + Clone, V: StateValue> Cursor<'a, K, S, V> {
     fn insert_into_leaf(&mut self, item: (S, V)) -> Result<Split<S>> {
         let Page::Leaf(items) = self.pages.get_mut(self.page)? else { return Err(missing_page()) };
         prefetch(&items[self.offset..]);
-        let is_large = items.len() * Size::of(&item).bytes >= MAX_LEAF_BYTES;
+        let is_large = items.len() * Size::of(&item).bytes >= self.capacity.leaf_bytes;
         items.insert(self.offset, item);
-        if items.len() < self.page_items && !is_large {
+        if items.len() < self.capacity.items && !is_large {
             return Ok(None);
         }
 
@@ -345,7 +349,7 @@ impl<'a, K: Key, S: StateValue + Clone, V: StateValue> Cursor<'a, K, S, V> {
         children[position].len -= sibling.len;
         children.insert(position + 1, sibling);
         bounds.insert(position, bound);
-        if children.len() < self.page_items {
+        if children.len() < self.capacity.items {
             return Ok(None);
         }
 

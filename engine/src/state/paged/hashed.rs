@@ -61,8 +61,7 @@ impl<'a, K: Key, E: Key, V: StateValue, H: HashHead<E, V>> HashedMap<'a, K, E, V
     /// Combines the two parts of a map.
     #[inline]
     pub fn new(head: &'a mut H, tail: Tail<'a, K, E, V>) -> Result<Self> {
-        let needs_pages =
-            tail.may_follow(head.len()) || head.len() > MAX_WHOLE_ENTRIES && tail.pages.spills();
+        let needs_pages = tail.may_follow(head.len()) || is_too_long(head.len(), &tail);
         let mut map = HashedMap { head, tail, has_tail: false };
         if needs_pages {
             map.open_tail()?;
@@ -78,7 +77,7 @@ impl<'a, K: Key, E: Key, V: StateValue, H: HashHead<E, V>> HashedMap<'a, K, E, V
             self.repair()?;
         }
 
-        if !self.has_tail && self.head.len() > MAX_WHOLE_ENTRIES && self.tail.pages.spills() {
+        if !self.has_tail && is_too_long(self.head.len(), &self.tail) {
             self.divide()?;
         }
         Ok(())
@@ -108,7 +107,7 @@ impl<'a, K: Key, E: Key, V: StateValue, H: HashHead<E, V>> HashedMap<'a, K, E, V
     /// Builds the tail again, unless it fits this program's hashes and the head.
     #[cold]
     fn repair(&mut self) -> Result {
-        let is_head_full = self.head.len() >= self.tail.pages.limits.head;
+        let is_head_full = self.head.len() >= self.tail.kept_in_head();
         let fits = |(place, (entry, _)): &(Hashed, (E, V))| {
             *place == Hashed::of(entry) && self.head.get_mut(entry).is_none()
         };
@@ -163,6 +162,7 @@ impl<'a, K: Key, E: Key, V: StateValue, H: HashHead<E, V>> HashedMap<'a, K, E, V
     /// Sets the value of a key, and returns the previous one.
     #[inline]
     pub fn insert(&mut self, entry: E, value: V) -> Result<Option<V>> {
+        self.tail.count_new(&(&entry, &value));
         if !self.has_tail {
             return Ok(self.head.insert(entry, value));
         }
@@ -181,7 +181,10 @@ impl<'a, K: Key, E: Key, V: StateValue, H: HashHead<E, V>> HashedMap<'a, K, E, V
         change: impl FnOnce(&mut V) -> R,
     ) -> Result<R> {
         if !self.has_tail {
-            return Ok(change(self.head.get_or_insert_with(entry, make)));
+            let known = self.head.get_or_insert_with(entry, make);
+            let result = change(known);
+            self.tail.count_new(known);
+            return Ok(result);
         }
         if let Some(known) = self.get_mut(&entry)? {
             return Ok(change(known));
@@ -196,7 +199,7 @@ impl<'a, K: Key, E: Key, V: StateValue, H: HashHead<E, V>> HashedMap<'a, K, E, V
     /// Adds a key that the map lacks.
     #[inline(never)]
     fn insert_new(&mut self, entry: E, value: V) -> Result {
-        if self.head.len() >= self.tail.pages.limits.head {
+        if self.head.len() >= self.tail.kept_in_head() {
             let place = Hashed::of(&entry);
             let mut cursor = self.tail.seek(|known| *known < place)?;
             if !cursor.is_at(&place)? {
@@ -224,7 +227,7 @@ impl<'a, K: Key, E: Key, V: StateValue, H: HashHead<E, V>> HashedMap<'a, K, E, V
     #[inline]
     pub fn change_head<R>(&mut self, change: impl FnOnce(&mut H) -> R) -> Result<R> {
         let result = change(self.head);
-        while self.has_tail && self.head.len() < self.tail.pages.limits.head {
+        while self.has_tail && self.head.len() < self.tail.kept_in_head() {
             self.move_up()?;
         }
         Ok(result)
@@ -283,6 +286,13 @@ impl<'a, K: Key, E: Key, V: StateValue, H: HashHead<E, V>> HashedMap<'a, K, E, V
         }
         Ok(entries)
     }
+}
+
+/// Returns `true` if a map of this length should be divided.
+#[inline]
+fn is_too_long<K: Key, E: Key, V: StateValue>(length: usize, tail: &Tail<'_, K, E, V>) -> bool {
+    let most = if tail.has_long_items() { 2 * tail.kept_in_head() } else { MAX_WHOLE_ENTRIES };
+    length > most && tail.pages.spills()
 }
 
 type Found<'a, K, E, V> = Option<Cursor<'a, K, Hashed, (E, V)>>;

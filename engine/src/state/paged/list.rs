@@ -210,6 +210,7 @@ impl<'a, K: Key, T: StateValue, O: ListOrder<T>, I: TailIndex<O::Rank, T>>
     /// Inserts an item, and returns its index. `tie` says how it compares with those of the same rank.
     #[inline]
     pub fn insert(&mut self, item: T, tie: Ordering) -> Result<usize> {
+        self.tail.count_new(&item);
         let is_before = |known: &T| self.order.compare(&item, known).then(tie).is_gt();
         let is_last = self.head.back().is_none_or(is_before);
         if self.tail_len > 0 && (is_last || self.order.separate_ranks().is_some()) {
@@ -241,6 +242,7 @@ impl<'a, K: Key, T: StateValue, O: ListOrder<T>, I: TailIndex<O::Rank, T>>
             return self.insert(item, Ordering::Greater).map(drop);
         }
 
+        self.tail.count_new(&item);
         let rank = self.order.rank(&item);
         let is_before =
             |(known, _): &Place<O::Rank>| self.order.compare_ranks(known, &rank).is_le();
@@ -278,7 +280,7 @@ impl<'a, K: Key, T: StateValue, O: ListOrder<T>, I: TailIndex<O::Rank, T>>
     /// Makes the head as short as it may be.
     #[cold]
     pub fn cut_head(&mut self) -> Result {
-        let kept = self.tail.pages.limits.head;
+        let kept = self.tail.kept_in_head();
         while self.head.len() > kept
             && let Some(item) = self.head.pop_back()
         {
@@ -295,7 +297,7 @@ impl<'a, K: Key, T: StateValue, O: ListOrder<T>, I: TailIndex<O::Rank, T>>
             return self.remove_from_tail(index - self.head.len());
         };
 
-        if self.tail_len > 0 && self.head.len() < self.tail.pages.limits.head {
+        if self.tail_len > 0 && self.head.len() < self.tail.kept_in_head() {
             self.move_up()?;
         }
         Ok(item)

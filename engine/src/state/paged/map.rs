@@ -144,7 +144,7 @@ impl<K: Key, S: StateValue + Clone + Ord, V: StateValue>
     pub(crate) fn repair(&mut self, merge: impl Fn(&mut V, V)) -> Result {
         let head = &*self.head;
         let fits = |(key, _): &(S, V)| is_inside(head, key) && !head.contains_key(key);
-        if head.len() >= self.tail.pages.limits.head && self.tail.check(fits)? {
+        if head.len() >= self.tail.kept_in_head() && self.tail.check(fits)? {
             return Ok(());
         }
 
@@ -200,6 +200,7 @@ impl<K: Key, S: StateValue + Clone + Ord, V: StateValue>
             Edit::Keep => {}
             Edit::Remove => _ = self.remove(&key)?,
             Edit::Insert(value) => {
+                self.tail.count_new(&(&key, &value));
                 self.head.insert(key, value);
                 self.fit_head()?;
             }
@@ -231,7 +232,7 @@ impl<K: Key, S: StateValue + Clone + Ord, V: StateValue>
         }
 
         let first = self.head.pop_first();
-        for step in 0..=self.head.len() - self.tail.pages.limits.head {
+        for step in 0..=self.head.len() - self.tail.kept_in_head() {
             self.tail.report_progress(step);
             let (key, value) = self.head.pop_first().expect("more keys are left than it keeps");
             self.tail.insert_new(key, value)?;

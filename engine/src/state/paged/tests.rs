@@ -1,5 +1,6 @@
 //! Maps and lists with tails against those of the standard library, through checkpoints, rescales and handovers.
 
+mod long_items;
 mod maps;
 mod repairs;
 

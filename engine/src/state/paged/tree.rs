@@ -1,8 +1,9 @@
 //! The table with the trees of all keys of a state.
 
-use super::cursor::{Cursor, KeyPages};
+use super::cursor::{Capacity, Cursor, KeyPages};
 use super::page::{Branch, DIRECTORY, Header, Page, PageId, missing_page};
 use super::routes::Route;
+use super::sizing::{SHORT_PART_BYTES, SHORTEST_HEAD, Sizing};
 use super::whole::Tails;
 use crate::checkpoint::codec::{decode_from, encode};
 use crate::checkpoint::progress::{self, Evidence, Listener};
@@ -12,11 +13,17 @@ use crate::error::Result;
 use crate::hash::key_hash;
 use crate::state::BackedTable;
 use crate::time::Timestamp;
+use serde::Serialize;
 use std::any::type_name;
 
 /// The beginnings of the names of such tables. They end with " of " and the name of the state with the heads.
 const PAGES: &str = "$pages";
 const INDEX: &str = "$index";
+/// The same for the length of the shortest head. Versions that know no short heads refuse this state, instead of missing their tails.
+const HEADS: &str = "$heads";
+
+/// The size from which a leaf splits, however few items it has.
+const MAX_LEAF_BYTES: usize = 32 << 10;
 
 /// The limits of the engine's own operators and states.
 pub(crate) const LIMITS: Limits = if cfg!(test) { Limits::TINY } else { Limits::USUAL };
@@ -29,11 +36,11 @@ const STEPS_PER_REPORT: usize = 256;
 
 /// Returns the name of the state to which a table of pages belongs; `None` for any other state.
 pub fn owner_of(state: &str) -> Option<&str> {
-    let rest = state.strip_prefix(PAGES).or_else(|| state.strip_prefix(INDEX))?;
+    let rest = [PAGES, INDEX, HEADS].iter().find_map(|prefix| state.strip_prefix(prefix))?;
     rest.split_once(" of ").map(|(_, owner)| owner)
 }
 
-/// Does the same, but not for an index.
+/// Does the same, but only for the tails.
 pub(crate) fn owner_of_tails(state: &str) -> Option<&str> {
     owner_of(state).filter(|_| state.starts_with(PAGES))
 }
@@ -51,7 +58,7 @@ fn has_fixed_order<T>() -> bool {
 /// The numbers of items in the parts of a collection.
 #[derive(Clone, Copy)]
 pub struct Limits {
-    /// The fewest in a head with a tail. Stored state relies on it, so it must never be raised.
+    /// The fewest in a head with a tail, unless they are long. Stored state relies on it, so it must never be raised.
     pub head: usize,
     /// The most in a head that can't spill. Pages would only make it slower, but a snapshot encodes it in one step.
     pub head_in_memory: usize,
@@ -72,6 +79,13 @@ type PageTable<K, S, V> = BackedTable<PageId<K>, Page<S, V>>;
 pub struct Pages<K, S, V> {
     name: String,
     pub(super) limits: Limits,
+    /// The number of items that a head keeps when it is cut.
+    pub(super) kept_in_head: usize,
+    /// The lowest value that this may take.
+    least_kept: usize,
+    /// The lowest value that it has had, also in earlier runs.
+    shortest_head: usize,
+    sizing: Sizing,
     pub(in crate::state) table: PageTable<K, S, V>,
     /// Identifies the order of `S` in this program.
     order: u64,
@@ -98,6 +112,10 @@ impl<K, S, V> Pages<K, S, V> {
         Pages {
             name: format!("{PAGES} of {state}"),
             limits,
+            kept_in_head: limits.head,
+            least_kept: SHORTEST_HEAD,
+            shortest_head: limits.head,
+            sizing: Sizing::default(),
             table: BackedTable::default(),
             order: 0,
             has_own_order: false,
@@ -128,6 +146,32 @@ impl<K, S, V> Pages<K, S, V> {
         let order = key_hash(&(type_name::<T>(), [Some(0_u8)]));
         Pages { order, has_own_order: !has_fixed_order::<T>(), ..self }
     }
+
+    /// Lets heads keep this many items, however long they are, up to the usual number.
+    pub fn keep_in_heads(&mut self, items: usize) {
+        self.least_kept = items.max(SHORTEST_HEAD);
+    }
+
+    fn name_of_shortest_head(&self) -> Option<String> {
+        self.name.strip_prefix(PAGES).map(|rest| format!("{HEADS}{rest}"))
+    }
+
+    /// Adapts the heads to the size of the items. Only a visit does that, so that others can remember [`Pages::min_head`] until the next.
+    fn resize_heads(&mut self, has_pages: bool, state: &mut StateVisitor<'_>) -> Result {
+        if let Some(fitting) = self.sizing.take_head_limit() {
+            self.kept_in_head = fitting.max(self.least_kept).min(self.limits.head);
+            self.shortest_head = self.shortest_head.min(self.kept_in_head);
+        }
+
+        let has_short_heads = has_pages && self.shortest_head < self.limits.head;
+        if (state.loads() || state.starts_snapshot() && has_short_heads)
+            && let Some(name) = self.name_of_shortest_head()
+        {
+            state.value(&name, &mut self.shortest_head, usize::min)?;
+        }
+        self.min_head = self.min_head.min(self.shortest_head);
+        Ok(())
+    }
 }
 
 impl<K: Key, S: StateValue + Clone, V: StateValue> Pages<K, S, V> {
@@ -145,8 +189,8 @@ impl<K: Key, S: StateValue + Clone, V: StateValue> Pages<K, S, V> {
 
     /// Returns the length from which a head may have a tail.
     #[inline]
-    pub(crate) fn min_head(&self) -> usize {
-        if self.is_empty() { self.limits.head } else { self.min_head }
+    pub fn min_head(&self) -> usize {
+        if self.is_empty() { self.kept_in_head } else { self.min_head }
     }
 
     /// Returns `true` if pages may leave memory.
@@ -193,7 +237,9 @@ impl<K: Key, S: StateValue + Clone, V: StateValue> Pages<K, S, V> {
         state: &mut StateVisitor<'_>,
     ) -> Result {
         if !is_needed {
-            state.skip(&[&self.name]);
+            if state.loads() {
+                state.skip(&[&self.name, &self.name_of_shortest_head().unwrap_or_default()]);
+            }
             return Ok(());
         }
         self.visit(Shape::of::<E>, state)
@@ -225,6 +271,7 @@ impl<K: Key, S: StateValue + Clone, V: StateValue> Pages<K, S, V> {
         }
 
         if !state.answers_query() {
+            self.resize_heads(!self.is_empty(), state)?;
             return keyed(&self.name, &mut self.table, state);
         }
 
@@ -318,15 +365,34 @@ impl<K: Key, S: StateValue + Clone, V: StateValue> Tree<'_, K, S, V> {
     /// Returns the most items that the head should have.
     #[inline]
     pub(crate) fn head_capacity(&self) -> usize {
-        let Limits { head, head_in_memory, .. } = self.pages.limits;
-        if self.pages.spills() { head } else { head_in_memory }
+        if self.pages.spills() { self.kept_in_head() } else { self.pages.limits.head_in_memory }
+    }
+
+    /// Returns the number of items that a head keeps when it is cut.
+    #[inline]
+    pub(crate) fn kept_in_head(&self) -> usize {
+        self.pages.kept_in_head
+    }
+
+    #[inline]
+    pub(super) fn has_long_items(&self) -> bool {
+        self.pages.kept_in_head < self.pages.limits.head
+    }
+
+    /// Counts a new item of the head or the tail, so that heads and leaves can suit the size of the items.
+    #[inline]
+    pub(crate) fn count_new(&mut self, item: &impl Serialize) {
+        if self.pages.spills() {
+            self.pages.sizing.count(item);
+        }
     }
 
     #[inline(always)]
     fn root(&mut self) -> Result<Cursor<'_, K, S, V>> {
-        let page_items = self.pages.limits.page;
+        let leaf_bytes = if self.has_long_items() { SHORT_PART_BYTES } else { MAX_LEAF_BYTES };
+        let capacity = Capacity { items: self.pages.limits.page, leaf_bytes };
         let (pages, trail) = self.pages.open(self.key)?;
-        Cursor::at_root(pages, self.name, page_items, self.order, trail)
+        Cursor::at_root(pages, self.name, capacity, self.order, trail)
     }
 
     /// Returns the position after all items that are before a sought one. If the tree lacks that, it may be the end of a leaf.
