@@ -2,6 +2,8 @@
 
 mod job_folder;
 
+pub use job_folder::SavedJobs;
+
 use crate::show_default::ShowDefault;
 use clap::Args;
 use job_folder::{check_no_state_is_left, open_job_folder};

@@ -9,6 +9,7 @@ mod tests;
 
 pub use args::{EnvArgs, PlanFormat, ShowProgress};
 
+use crate::checkpoint_args::SavedJobs;
 use crate::config::Config;
 use crate::{logging, stdout};
 use clap::Parser;
@@ -348,6 +349,19 @@ impl StreamEnv {
             || self.run.checkpointing.is_some()
     }
 
+    /// Returns the jobs of which this one continues that with its name, if the program chooses the name and this process looks
+    /// for the latest checkpoint.
+    #[doc(hidden)]
+    pub fn resumable_jobs(&self) -> Option<SavedJobs<'_>> {
+        let checkpoints = &self.args.checkpoints;
+        let looks = checkpoints.restore.as_deref() == Some("latest")
+            && self.args.jobmanager.is_none()
+            && self.args.plan.is_none()
+            && !has_assigned_role()
+            && chosen_name().is_none();
+        checkpoints.checkpoint_dir.as_deref().filter(|_| looks).map(SavedJobs)
+    }
+
     /// Begins the job anew. The one so far runs instead if the restored state fits it better.
     #[doc(hidden)]
     pub fn keep_as_earlier_plan(&mut self) {
@@ -544,8 +558,9 @@ fn result_without_run(job: &str, savepoint: Option<String>) -> JobResult {
 
 /// Returns the job's name: that of [`JOB_NAME_VARIABLE`], or the one in the program.
 fn job_name(name: &str) -> String {
-    std::env::var(JOB_NAME_VARIABLE)
-        .ok()
-        .filter(|chosen| !chosen.trim().is_empty())
-        .unwrap_or_else(|| name.to_owned())
+    chosen_name().unwrap_or_else(|| name.to_owned())
+}
+
+fn chosen_name() -> Option<String> {
+    std::env::var(JOB_NAME_VARIABLE).ok().filter(|chosen| !chosen.trim().is_empty())
 }

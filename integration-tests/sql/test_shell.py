@@ -7,7 +7,7 @@ import socket
 import subprocess
 import unittest
 
-from engines import SQL, TIMEOUT_SECONDS, files, folder, saved, wait_until
+from engines import SQL, TIMEOUT_SECONDS, files, folder, newest_checkpoint, saved, wait_until
 from test_scripts import OUT, T
 
 ENDLESS = "CREATE TABLE e (n INT) WITH ('connector' = 'datagen', 'rows-per-second' = '50', 'fields.n.min' = '77', 'fields.n.max' = '77');"
@@ -69,3 +69,13 @@ class Shell(unittest.TestCase):
         self.paste("SELECT max(n) * 1001 FROM f; SHOW JOBS; STOP JOB 1; SHOW JOBS;", "77077", "is running", "has ended", "sql> ")
         self.type("\x04")
         self.assertEqual(self.shell.wait(TIMEOUT_SECONDS), 0)
+
+    def test_jobs_with_the_same_target_do_not_end_each_other(self) -> None:
+        state = folder()
+        self.start(f"--checkpoint-dir={state}", "--checkpoint-interval=50", "--restore=latest")
+        targets = "".join(f"CREATE TABLE {name} (n INT) WITH ('connector' = 'blackhole');" for name in "ab")
+        inserts = "".join(f"INSERT INTO {name} SELECT * FROM e;" for name in "aab")
+        self.paste(f"{ENDLESS} {targets} {inserts}", "job 3 runs in the background", "sql> ")
+
+        wait_until(lambda: all(newest_checkpoint(state / name) > 5 for name in ("a", "a-2", "b")))
+        self.type("SHOW JOBS;\r", "1 into a is running", "2 into a is running", "3 into b is running")

@@ -1,6 +1,7 @@
 //! The program `tidegate-sql`. It is a job's program like any other, with the text of a script as its argument.
 
 mod jobs;
+mod name;
 mod shell;
 
 use crate::answer::Format;

@@ -9,7 +9,7 @@ use crate::operators::lookup::Lookup;
 use crate::operators::rejects::Rejects;
 use crate::operators::stateful::{Logic, Stateful};
 use crate::operators::windows::{IntoWindows, Shape, Window};
-use crate::plan::{Answer, Flow, Node, Plan, Scan, source_uid};
+use crate::plan::{Answer, Flow, Node, Plan, Scan, sink_uid, source_uid};
 use crate::row::{RowChange, Value, text, types};
 use crate::script::Script;
 use crate::settings::Settings;
@@ -131,7 +131,7 @@ impl<'a> Builder<'a> {
         let has_changes = answer.changes;
         let rows = self.answer(answer);
 
-        let name = format!("into {}", table.name);
+        let name = sink_uid(&table.name);
         let sink = Writing {
             table,
             rows,

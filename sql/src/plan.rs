@@ -143,3 +143,8 @@ impl Plan {
 pub fn source_uid(table: &str) -> String {
     format!("from {table}")
 }
+
+/// Does the same for the sink that writes a table.
+pub fn sink_uid(table: &str) -> String {
+    format!("into {table}")
+}

@@ -4,15 +4,39 @@
 //! keeps `orders.eu` apart. Earlier versions wrote no checksum, so the folder without one is used if it holds the job's
 //! checkpoints.
 
+use std::collections::BTreeSet;
 use std::path::Path;
-use tidegate_actors::checkpoint_storage::{Storage, check_not_stored_locally, open_below};
-use tidegate_engine::checkpoint::storage::{checkpoints, read_metadata};
-use tidegate_engine::checkpoint::{CheckpointError, CheckpointStorage, Checksum, Stopped, stopped};
+use tidegate_actors::checkpoint_storage::{Storage, check_not_stored_locally, folders, open_below};
+use tidegate_engine::checkpoint::storage::{CLAIMS, checkpoints, read_metadata};
+use tidegate_engine::checkpoint::{
+    CheckpointError, CheckpointMetadata, CheckpointStorage, Checksum, Stopped, stopped,
+};
 
 /// The longest name without a checksum, in bytes: the limit of most file systems.
 const MAX_NAME_BYTES: usize = 255;
 /// The longest part of a name before its checksum, in bytes.
 const MAX_PREFIX_BYTES: usize = 200;
+
+/// The jobs that have checkpoints below one folder.
+#[doc(hidden)]
+pub struct SavedJobs<'a>(pub(crate) &'a Path);
+
+impl SavedJobs<'_> {
+    /// Returns the checkpoint or savepoint from which `--restore latest` would resume a job with this name.
+    pub fn newest(&self, job: &str) -> Result<Option<CheckpointMetadata>, CheckpointError> {
+        newest_metadata(&*open_job_folder(self.0, job)?)
+    }
+
+    /// Returns the names of the jobs whose checkpoints can be read.
+    pub fn names(&self) -> Result<BTreeSet<String>, CheckpointError> {
+        let mut folders = folders(self.0)?;
+        // A folder that isn't a job's may be too large to be listed.
+        folders.retain(|folder| folder.list(CLAIMS).is_ok_and(|claims| !claims.is_empty()));
+
+        let newest = folders.iter().filter_map(|folder| newest_metadata(&**folder).ok()?);
+        Ok(newest.map(|metadata| metadata.job).collect())
+    }
+}
 
 /// Opens the folder of a job below `parent`.
 pub(super) fn open_job_folder(parent: &Path, job: &str) -> Result<Storage, CheckpointError> {
@@ -73,20 +97,21 @@ enum Owner {
 }
 
 fn owner(storage: &dyn CheckpointStorage) -> Owner {
-    match newest_job(storage) {
-        Ok(Some(job)) => Owner::Job(job),
+    match newest_metadata(storage) {
+        Ok(Some(metadata)) => Owner::Job(metadata.job),
         Ok(None) => Owner::Nobody,
         Err(_) => Owner::Unreadable,
     }
 }
 
-/// Returns the name of the job that took the newest readable checkpoint or savepoint. Fails if there are some and none
-/// can be read.
-fn newest_job(storage: &dyn CheckpointStorage) -> Result<Option<String>, CheckpointError> {
+/// Returns the newest readable checkpoint or savepoint. Fails if there are some and none can be read.
+fn newest_metadata(
+    storage: &dyn CheckpointStorage,
+) -> Result<Option<CheckpointMetadata>, CheckpointError> {
     let mut failed = None;
     for listed in checkpoints(storage)?.iter().rev().filter(|listed| listed.complete) {
         match read_metadata(storage, &listed.folder) {
-            Ok(metadata) => return Ok(Some(metadata.job)),
+            Ok(metadata) => return Ok(Some(metadata)),
             Err(error) => failed = Some(error),
         }
     }
@@ -96,7 +121,7 @@ fn newest_job(storage: &dyn CheckpointStorage) -> Result<Option<String>, Checkpo
         let stopped = Stopped::read(storage, id)?;
         let located = stopped.savepoint(storage)?;
         let (storage, folder) = located.storage_and_folder();
-        return Ok(Some(read_metadata(storage, folder)?.job));
+        return Ok(Some(read_metadata(storage, folder)?));
     }
 
     failed.map_or(Ok(None), Err)
@@ -105,7 +130,7 @@ fn newest_job(storage: &dyn CheckpointStorage) -> Result<Option<String>, Checkpo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tidegate_engine::checkpoint::{BarrierKind, CheckpointId, CheckpointMetadata, publish};
+    use tidegate_engine::checkpoint::{BarrierKind, CheckpointId, publish};
 
     /// Takes a checkpoint of the job, as a version that knows its folder does.
     fn save(storage: &dyn CheckpointStorage, job: &str, id: u64) {

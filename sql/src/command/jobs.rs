@@ -1,6 +1,7 @@
 //! Runs a script: as one job if that is possible, and otherwise as several in turn.
 
 use super::Arguments;
+use super::name::{self, Search};
 use crate::answer::{Notation, Printer};
 use crate::job::Builder;
 use crate::parse::{Purpose, Statement};
@@ -11,6 +12,8 @@ use crate::settings::{CHECKPOINT_FOLDER, CHECKPOINT_INTERVAL, Edition};
 use crate::tables::Table;
 use std::sync::Arc;
 use tempfile::TempDir;
+use tidegate::JOB_NAME_VARIABLE;
+use tidegate::actors::remote::WorkerCommand;
 use tidegate::config::Config;
 use tidegate::eprintln;
 use tidegate::prelude::*;
@@ -87,17 +90,35 @@ impl Arguments {
             self.add_operators(&env, script, earlier)?;
             env.keep_as_earlier_plan();
         }
-        let first_target = plan.inserts.first().map(|(table, _)| table.name.clone());
+        let name = self.name_job(&mut env, script, &plan)?;
         self.add_operators(&env, script, plan)?;
 
-        let name = script.settings.options.text("pipeline.name").or(first_target);
-        let name = name.unwrap_or("query".to_owned());
         if self.check {
             env.graph(&name)?;
         } else {
             warn_of_late_rows(env.execute(&name)?.late());
         }
         Ok(())
+    }
+
+    /// Returns the name of the job, and passes it on to workers, which must not search again.
+    fn name_job(&self, env: &mut StreamEnv, script: &Script, plan: &Plan) -> Result<String> {
+        let mut continued = None;
+        if let Some(mut search) = Search::new(env, script, plan) {
+            search.may_drop = self.job.checkpoints.allow_non_restored_state;
+            search.has_neighbours = self.for_shell;
+            continued = search.run()?;
+        }
+        let Some(name) = continued else { return Ok(name::of_new_job(script, plan)) };
+
+        if let Some(workers) = &mut env.run_settings_mut().workers {
+            let arguments = std::env::args_os().skip(1);
+            workers.command = Some(WorkerCommand {
+                arguments: arguments.map(|word| word.to_string_lossy().into_owned()).collect(),
+                environment: vec![(JOB_NAME_VARIABLE.to_owned(), name.clone())],
+            });
+        }
+        Ok(name)
     }
 
     /// Also returns the temporary folder of a job that has an interval of checkpoints, but no place for them.

@@ -1,6 +1,6 @@
 //! The shell. It keeps the declarations so far, and runs each job in a process of its own, so that Ctrl-C ends only that.
 
-use super::{Arguments, read_file};
+use super::{Arguments, name, read_file};
 use crate::parse::{self, Purpose, Statement};
 use crate::script::{Extensions, Reader, Script};
 use crate::settings::Edition;
@@ -11,8 +11,8 @@ use signal_hook::consts::SIGINT;
 use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
-use tidegate::eprintln;
 use tidegate::prelude::*;
+use tidegate::{JOB_NAME_VARIABLE, eprintln};
 
 const HELP: &str =
     "End each statement with a semicolon. Ctrl-C ends a query, and Ctrl-D or QUIT the shell.
@@ -21,13 +21,20 @@ An INSERT that never ends runs in the background: SHOW JOBS lists those, and STO
 /// The statements of a job on their way to its process, each with its [`Statement::has_run`].
 type Handed = Vec<(String, bool)>;
 
+/// A job in the background.
+struct Job {
+    name: String,
+    targets: Vec<String>,
+    process: Child,
+}
+
 #[derive(Default)]
 struct Shell {
     declarations: Vec<Statement>,
     /// The `INSERT`s of a statement set that has not ended yet.
     open_set: Option<Vec<Statement>>,
-    /// The jobs in the background with their targets, numbered from 1.
-    jobs: Vec<(String, Child)>,
+    /// The jobs in the background, numbered from 1.
+    jobs: Vec<Job>,
     has_quit: bool,
     /// A job of the present text has reported an error.
     has_failed: bool,
@@ -109,12 +116,16 @@ impl Shell {
         let is_in_background = !plan.ends()
             && new.iter().all(|statement| statement.purpose() != Purpose::Selects)
             && !plan.inserts.iter().any(|(table, _)| table.prints());
-        let mut job = start(&all, is_in_background).map_err(|error| {
+        let targets = name::targets_of(&plan);
+        let usual_name =
+            std::env::var(JOB_NAME_VARIABLE).unwrap_or(name::of_new_job(&script, &plan));
+        let own_name = self.name_apart(&usual_name, &targets);
+        let mut job = start(&all, own_name.as_deref(), is_in_background).map_err(|error| {
             Error::user(format_args!("could not start a process for the job: {error}"))
         })?;
 
         if is_in_background {
-            self.jobs.push((plan.inserts[0].0.name.clone(), job));
+            self.jobs.push(Job { name: own_name.unwrap_or(usual_name), targets, process: job });
             eprintln!(
                 "job {0} runs in the background, until STOP JOB {0} or the end of the shell",
                 self.jobs.len()
@@ -127,12 +138,28 @@ impl Shell {
         Ok(())
     }
 
+    /// Returns a free name for a job that could be taken for a running one. With the same checkpoints, it would end that.
+    fn name_apart(&mut self, usual: &str, targets: &[String]) -> Option<String> {
+        let running: Vec<&Job> = (self.jobs.iter_mut())
+            .filter_map(|job| matches!(job.process.try_wait(), Ok(None)).then_some(&*job))
+            .collect();
+        let is_taken = |name: &str| running.iter().any(|job| job.name == name);
+        let shares_target =
+            running.iter().flat_map(|job| &job.targets).any(|one| targets.contains(one));
+        if !shares_target && !is_taken(usual) {
+            return None;
+        }
+
+        let numbered = (2..).map(|number| format!("{usual}-{number}"));
+        std::iter::once(usual.to_owned()).chain(numbered).find(|name| !is_taken(name))
+    }
+
     fn show_jobs(&mut self) -> Result {
-        for (number, (target, job)) in (1..).zip(&mut self.jobs) {
-            let state = if job.try_wait()?.is_some() { "has ended" } else { "is running" };
+        for (number, job) in (1..).zip(&mut self.jobs) {
+            let state = if job.process.try_wait()?.is_some() { "has ended" } else { "is running" };
             tidegate::stdout::print(format_args!(
                 "job {number} into {} {state}\n",
-                target.escape_debug()
+                job.targets[0].escape_debug()
             ))?;
         }
         Ok(())
@@ -140,26 +167,31 @@ impl Shell {
 
     fn stop_job(&mut self, number: &str) -> Result {
         let index = number.parse::<usize>().ok().and_then(|number| number.checked_sub(1));
-        let Some((_, job)) = index.and_then(|index| self.jobs.get_mut(index)) else {
+        let Some(job) = index.and_then(|index| self.jobs.get_mut(index)) else {
             return Err(Error::user(format_args!(
                 "there is no job {number:.20}; SHOW JOBS lists them"
             )));
         };
-        job.wait()?;
+        job.process.wait()?;
         Ok(())
     }
 }
 
 impl Drop for Shell {
     fn drop(&mut self) {
-        self.jobs.iter_mut().for_each(|(_, job)| _ = job.wait());
+        self.jobs.iter_mut().for_each(|job| _ = job.process.wait());
     }
 }
 
 /// Starts a process with the options of this one. Its job stops when its input is closed, also by the death of the shell.
-fn start(statements: &[Statement], is_in_background: bool) -> io::Result<Child> {
+fn start(
+    statements: &[Statement],
+    name: Option<&str>,
+    is_in_background: bool,
+) -> io::Result<Child> {
     let mut command = Command::new(std::env::current_exe()?);
     command.args(std::env::args_os().skip(1)).arg("--for-shell").stdin(Stdio::piped());
+    command.envs(name.map(|name| (JOB_NAME_VARIABLE, name)));
     if is_in_background {
         command.process_group(0);
     }
