@@ -127,5 +127,6 @@ LONG_LAKES = [
 ]
 
 LONG_SILENCE = [Tests("integration-tests::suite", "*::silence")]
+LONG_ROWS = [Tests("integration-tests::suite", "*::long_rows")]
 
 LONG_TIMING = integration("cluster", "api_speed::", "autoscaler::a_dry_run", "autoscaler::topics::", "state_speed::")

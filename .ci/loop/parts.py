@@ -210,6 +210,7 @@ LONG = [
     Part("long-kafka", Stage.SYSTEMS, 80, groups.LONG_KAFKA, ["kafka"], paths="kafka", is_long=True),
     Part("long-lakes", Stage.SYSTEMS, 100, groups.LONG_LAKES, WITH_LAKE, [SQL_PROGRAMS], LAKES, is_long=True),
     Part("benchmarks", Stage.SYSTEMS, 25, [Tests("benchmarks::*")], paths="/benchmarks/nexmark/", is_long=True),
+    Part("long-rows", Stage.ALONE, 120, groups.LONG_ROWS, WITH_LAKE, paths=CONNECTORS, is_long=True, threads=1),
     Part("long-silence", Stage.ALONE, 160, groups.LONG_SILENCE, WITH_LAKE, paths=CONNECTORS, is_long=True, threads=1),
     Part(
         "long-timing",

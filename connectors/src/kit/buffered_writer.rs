@@ -20,6 +20,9 @@ use tidegate_engine::observe::RecordTap;
 use tidegate_engine::sink::{SinkWriter, TwoPhaseCommit};
 use tidegate_engine::time::Timestamp;
 
+/// The size at which a buffer of records is full, however few they are.
+const MAX_WEIGHED_BYTES: usize = 256 << 10;
+
 /// Encodes records of type `T` into a buffer with items of type `I`: bytes, or the records themselves.
 pub trait FillBuffer<T, I = u8>: 'static {
     /// The number of items at which a buffer is full.
@@ -46,6 +49,8 @@ pub struct ThreadBuffer<I = u8> {
     pub(crate) items: Vec<I>,
     pub(crate) thread: WriterThread<I>,
     pub(crate) tap: RecordTap,
+    /// Returns the bytes of an item that is a record. `None` if its type doesn't tell.
+    pub(crate) weigh: Option<fn(&I) -> usize>,
 }
 
 impl ThreadBuffer {
@@ -72,6 +77,16 @@ impl<I: Send + 'static> ThreadBuffer<I> {
     /// Hands the items to the thread unless it is busy: larger buffers save messages and system calls.
     fn hand_over_if_idle(&mut self) -> Result {
         if self.thread.has_room() { self.hand_over() } else { self.thread.pump() }
+    }
+
+    /// Appends a record, and hands the buffer over early if records are long. It weighs ten of a thousand.
+    pub(crate) fn push(&mut self, record: I) -> Result {
+        let count = self.items.len() + 1;
+        let weigh = self.weigh.filter(|_| count.is_power_of_two());
+        let is_full = weigh.is_some_and(|weigh| count * weigh(&record) >= MAX_WEIGHED_BYTES);
+
+        self.items.push(record);
+        if is_full { self.hand_over() } else { Ok(()) }
     }
 
     /// Finishes the current file; the next item begins a new one.
@@ -101,7 +116,12 @@ impl<F, I> BufferedWriter<F, I> {
             _interrupt: None,
             written: 0,
             limit: RecordLimit::new(u64::MAX),
-            buffer: ThreadBuffer { items: Vec::new(), thread, tap: RecordTap::default() },
+            buffer: ThreadBuffer {
+                items: Vec::new(),
+                thread,
+                tap: RecordTap::default(),
+                weigh: None,
+            },
         }
     }
 

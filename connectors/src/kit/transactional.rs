@@ -328,8 +328,7 @@ impl<T: Send + 'static> FillBuffer<T, T> for Batches {
     const BUFFER_ITEMS: usize = 1024;
 
     fn write(&mut self, record: T, buffer: &mut ThreadBuffer<T>) -> Result {
-        buffer.items.push(record);
-        Ok(())
+        buffer.push(record)
     }
 }
 

@@ -8,7 +8,7 @@ use tidegate::testing::TempDir;
 use tidegate::testing::connectors::*;
 
 mod sink {
-    super::sink_suite!(super::Folders: values, kills, old_run, other_target);
+    super::sink_suite!(super::Folders: values, kills, old_run, long_rows, other_target);
 }
 
 mod source {

@@ -11,7 +11,7 @@ use tidegate::prelude::*;
 use tidegate::testing::connectors::*;
 
 mod sink {
-    super::sink_suite!(super::Service: values, kills, cuts, old_run, outage, silence, bad_record, other_target);
+    super::sink_suite!(super::Service: values, kills, cuts, old_run, outage, silence, long_rows, bad_record, other_target);
 }
 
 struct Service(Server);

@@ -13,7 +13,7 @@ use tidegate::prelude::*;
 use tidegate::testing::connectors::*;
 
 mod sink {
-    super::sink_suite!(super::Topics: values, kills, cuts, old_run, outage, silence, mistakes, other_target);
+    super::sink_suite!(super::Topics: values, kills, cuts, old_run, outage, silence, long_rows, mistakes, other_target);
 }
 
 mod source {

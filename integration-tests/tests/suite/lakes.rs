@@ -10,6 +10,7 @@ use tidegate::testing::connectors::*;
 
 mod iceberg {
     super::sink_suite!(super::Lake<{ super::APPENDS }>);
+    super::sink_suite!(super::Lake<{ super::APPENDS }>: long_rows);
 }
 
 mod upserts {
@@ -17,7 +18,7 @@ mod upserts {
 }
 
 mod bucket {
-    super::sink_suite!(super::Lake<{ super::PARQUET }>: values, kills, cuts, old_run, outage, silence, mistakes, other_target);
+    super::sink_suite!(super::Lake<{ super::PARQUET }>: values, kills, cuts, old_run, outage, silence, long_rows, mistakes, other_target);
 }
 
 const APPENDS: u8 = 0;

@@ -10,7 +10,7 @@ use tidegate::testing;
 use tidegate::testing::connectors::*;
 
 mod sink {
-    super::sink_suite!(super::Tables: values, kills, cuts, old_run, outage, silence, mistakes, other_target);
+    super::sink_suite!(super::Tables: values, kills, cuts, old_run, outage, silence, long_rows, mistakes, other_target);
 }
 
 mod upserts {

@@ -12,15 +12,15 @@ use tidegate::testing::connectors::*;
 
 mod sink {
     super::sink_suite!(super::Keys);
+    super::sink_suite!(super::Keys: long_rows);
 }
 
 mod lookup {
     super::lookup_suite!(super::Keys);
 }
 
-/// This sink fails the case `silence`: it takes all long rows in front of a barrier, and a checkpoint copies them several times.
 mod committed {
-    super::sink_suite!(super::Keys<false, true>: kills, cuts, old_run, outage, bad_record, other_target);
+    super::sink_suite!(super::Keys<false, true>: kills, cuts, old_run, outage, silence, long_rows, bad_record, other_target);
 }
 
 mod hash_sink {

@@ -29,6 +29,11 @@ const MAX_CANCEL_TIME: Duration = Duration::from_secs(2);
 const FLOOD_RECORDS: u64 = 100_000;
 const MAX_GROWTH_BYTES: u64 = 200 << 20;
 
+/// A small process, and twice as much input.
+const MEMORY_BYTES: u64 = 300_000_000;
+const LONG_RECORDS: u64 = 15_000;
+const RARE_CHECKPOINTS: Duration = Duration::from_secs(60);
+
 /// The limits of numbers, decimals, times, texts and bytes come back equal, or are refused with the name of their field.
 pub fn values(mut scene: Scene) {
     try_limits(&mut scene, 0..USUAL_LIMITS);
@@ -178,6 +183,23 @@ pub fn silence(mut scene: Scene) {
     let began = Instant::now();
     waiting.cancel();
     assert!(began.elapsed() < MAX_CANCEL_TIME, "the cancel took {:?}", began.elapsed());
+}
+
+/// A sink that gets long rows at full speed, with a checkpoint each minute, stays within the memory of its process.
+///
+/// This writes 600 MB, so a suite has it only if it names it.
+pub fn long_rows(mut scene: Scene) {
+    let mut job = scene.job_with(Kind::Long, LONG_RECORDS);
+    job.order.checkpoint_interval = RARE_CHECKPOINTS;
+    job.order.memory_bytes = Some(MEMORY_BYTES);
+
+    let mut process = scene.start(&job);
+    process.allow(u64::MAX);
+    process.wait_for_end().expect("the job writes all rows");
+
+    let peak = process.report().peak_bytes;
+    println!("the job has taken {} MB", peak / 1_000_000);
+    assert!(peak < MEMORY_BYTES, "the job has exceeded its memory");
 }
 
 /// One bad record among 1,000 becomes one dead letter, and the others become 999 rows.

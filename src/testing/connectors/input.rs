@@ -75,6 +75,9 @@ pub(super) const LIMITS: &[Limit] = &[
 /// With such rows, a buffer without a limit shows soon.
 pub(super) const LARGE_BYTES: usize = 4000;
 
+/// With such rows, so does a buffer that counts its records, and not their bytes.
+const LONG_BYTES: usize = 40_000;
+
 /// The records of one job.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Input {
@@ -94,6 +97,8 @@ pub(super) enum Kind {
     Limits(usize),
     /// New rows of more than [`LARGE_BYTES`].
     Large,
+    /// New rows of more than [`LONG_BYTES`].
+    Long,
 }
 
 impl Input {
@@ -103,6 +108,7 @@ impl Input {
             Kind::Rows | Kind::OneBad(_) => {}
             Kind::Limits(first) => LIMITS[first + number as usize].1(&mut row),
             Kind::Large => row.note = Some("w".repeat(LARGE_BYTES)),
+            Kind::Long => row.note = Some("w".repeat(LONG_BYTES)),
             // A few keys change until the end, so a late write shows. The others change three times, so a loss shows.
             Kind::Changes if number.is_multiple_of(5) => row.id = -1 - row.id % 7,
             Kind::Changes => row.id = row.id / 30 * 10 + row.id % 10,

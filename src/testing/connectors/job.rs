@@ -21,7 +21,7 @@ pub(super) const VARIABLE: &str = "TIDEGATE_SUITE_JOB";
 /// Tells a [`Report`] from other output.
 pub(super) const REPORT_MARK: &str = "report of the job: ";
 
-const CHECKPOINT_INTERVAL: Duration = Duration::from_millis(30);
+pub(super) const CHECKPOINT_INTERVAL: Duration = Duration::from_millis(30);
 const REPORT_INTERVAL: Duration = Duration::from_millis(5);
 
 type Partners = DataStream<(i64, Option<Sample>)>;
@@ -40,6 +40,9 @@ pub(super) struct Order {
     pub input: Input,
     pub parallelism: u32,
     pub restarts: u32,
+    pub checkpoint_interval: Duration,
+    /// The memory of its process; `None` for that of the machine.
+    pub memory_bytes: Option<u64>,
     /// It has the checkpoints, the log, and the output of a source or lookup.
     pub folder: PathBuf,
 }
@@ -51,6 +54,7 @@ pub(super) struct Report {
     pub checkpoints: u64,
     pub silence_millis: u64,
     pub resident_bytes: u64,
+    pub peak_bytes: u64,
     pub end: Option<Result<(), String>>,
 }
 
@@ -64,6 +68,7 @@ impl Report {
         self.silence_millis =
             job.stats().snapshot().iter().map(|subtask| subtask.silence_ms).max().unwrap_or(0);
         self.resident_bytes = resident_bytes().unwrap_or(0);
+        self.peak_bytes = self.peak_bytes.max(self.resident_bytes);
     }
 }
 
@@ -114,7 +119,7 @@ impl Order {
         };
 
         let mut env = StreamEnv::with_parallelism(self.parallelism);
-        env.settings_mut().checkpoints = Some(CheckpointSettings::every(CHECKPOINT_INTERVAL));
+        env.settings_mut().checkpoints = Some(CheckpointSettings::every(self.checkpoint_interval));
         env.run_settings_mut().checkpointing = Some(checkpointing);
         env
     }

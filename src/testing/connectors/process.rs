@@ -47,6 +47,7 @@ impl Process {
             ])
             .env(VARIABLE, serde_json::json!(order).to_string())
             .env("RUST_LOG", "info")
+            .envs(order.memory_bytes.map(|bytes| ("TIDEGATE_MEMORY", bytes.to_string())))
             .envs(variables)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

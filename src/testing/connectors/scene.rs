@@ -1,7 +1,7 @@
 //! Lets a case treat sinks, sources and lookups alike: it feeds a job, and compares its output with the model.
 
 use super::input::{Input, Kind, LARGE_BYTES};
-use super::job::Order;
+use super::job::{CHECKPOINT_INTERVAL, Order};
 use super::process::Process;
 use super::proxy::{Network, Proxy};
 use super::{
@@ -101,8 +101,15 @@ impl Scene {
             dead_letters: None,
         };
 
-        let order =
-            Order { target, input: Input { count, kind }, parallelism: 2, restarts: 0, folder };
+        let order = Order {
+            target,
+            input: Input { count, kind },
+            parallelism: 2,
+            restarts: 0,
+            checkpoint_interval: CHECKPOINT_INTERVAL,
+            memory_bytes: None,
+            folder,
+        };
         let mut job = Job { order, filled: 0 };
         if !self.subject.is_endless() {
             self.fill(&mut job, count);
