@@ -25,6 +25,7 @@ pub(crate) mod letter_line;
 pub mod lookup;
 #[cfg(feature = "async")]
 pub mod lookup_cache;
+pub(crate) mod lost_checkpoints;
 pub(crate) mod outage;
 #[doc(hidden)]
 pub mod reader_thread;

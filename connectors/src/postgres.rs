@@ -12,6 +12,7 @@ mod failure;
 mod kinds;
 #[cfg(feature = "async")]
 mod lookup;
+mod lost_checkpoints;
 mod queries;
 mod recovery;
 mod row;
@@ -39,6 +40,7 @@ pub use queries::{KeyQuery, Queries};
 pub use source::{PostgresReader, PostgresSource, PostgresTables};
 
 use crate::kit::advice::OWNS_TABLE;
+use crate::kit::lost_checkpoints::{later_checkpoint, no_checkpoint};
 use crate::kit::transactional::{Transactional, TransactionalWriter};
 use budget::RowBudget;
 use connection::Connection;
@@ -53,6 +55,7 @@ use std::marker::PhantomData;
 use std::thread;
 use std::time::Duration;
 use tidegate_engine::build::OpenContext;
+use tidegate_engine::channel::encoded_size;
 use tidegate_engine::checkpoint::{StateParameters, codec};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::metrics::Descriptions;
@@ -244,6 +247,19 @@ impl<T: Serialize + DeserializeOwned> PostgresSink<T> {
         }
     }
 
+    /// Fails if the table shows that a job without checkpoints has had some.
+    fn expect_no_commits(&self, context: &LockContext<'_>) -> Result {
+        // Lives until the end, because dropping it stops the work.
+        let (_open, closed) = bounded(0);
+        let mut connection = Connection::new(self.server()?, self.outage_timeout, closed);
+        let (job, uid, table) = (context.job(), context.uid(), &self.table);
+
+        if on_thread(move || lost_checkpoints::has_committed(&mut connection, job, &uid, table))? {
+            return Err(no_checkpoint(context, &format!("rows of the table '{table}'")));
+        }
+        Ok(())
+    }
+
     fn open_writer<R: Serialize + Send + 'static>(
         &self,
         context: &mut OpenContext<'_>,
@@ -265,6 +281,8 @@ impl<T: Serialize + DeserializeOwned> PostgresSink<T> {
         let limit = rows.budget.as_ref().map(|budget| budget.limit.clone());
 
         let mut writer = Transactional::new(rows).open(context)?;
+        // The budget counts a row only once the thread has it.
+        writer.buffer.weigh = Some(encoded_size);
         if let Some(limit) = limit {
             writer = writer.limited_by(limit);
         }
@@ -293,6 +311,11 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Sink<T> for PostgresSink<
     }
 
     fn lock(&self, context: &LockContext<'_>) -> Result<Option<OutputLock>> {
+        // A mirror repairs a table that it owns.
+        if context.misses_checkpoint() && self.input != (Input::Changes { is_owned: true }) {
+            self.expect_no_commits(context)?;
+        }
+
         *self.run.lock() = Some(context.run().clone());
         // Jobs may share a table, so nothing is locked.
         let sink = Sibling {
@@ -332,8 +355,15 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Sink<T> for PostgresSink<
 
         let mut restored = rows(self.server()?, own);
         let epochs = decode(&committables.unwrap_or_default())?;
+        let is_presumed_newest = context.presumed_newest().is_some();
+        let lost = later_checkpoint(context, &format!("rows of the table '{}'", self.table));
         let blocked = on_thread(|| {
             restored.create_markers()?;
+            if is_presumed_newest
+                && lost_checkpoints::has_later_commit(&mut restored.connection, &epochs)?
+            {
+                return Err(lost);
+            }
             restored.find_rules(self.input)?;
             restored.look_for_rows()?;
             restored.commit_restored(epochs)

@@ -179,6 +179,8 @@ impl LocalStorage {
     }
 
     /// Creates a folder and its parents. Each parent is synced, so that the new folder survives a power failure.
+    ///
+    /// [`durable::create_folder`] also syncs the name of the parent that exists, which would delay each checkpoint.
     fn create_folder(&self, path: &str, folder: &Path) -> Result<(), CheckpointError> {
         if folder.is_dir() {
             return Ok(());

@@ -14,8 +14,8 @@ pub use text::{TextOut, TextRows};
 use super::Encode;
 use super::source::objects::is_object;
 use super::source::plan::path_parameter;
-use crate::files::sink::no_checkpoint;
-use crate::kit::bundle::{BundleWriter, COMMIT_TIMEOUT, Committer, Limits, Rows, Run};
+use crate::kit::bundle::{BundleWriter, COMMIT_TIMEOUT, Committable, Committer, Limits, Rows, Run};
+use crate::kit::lost_checkpoints::{later_checkpoint, no_checkpoint};
 use folder::Folder;
 use parts::Parts;
 use std::path::PathBuf;
@@ -153,12 +153,22 @@ impl Output {
     }
 
     /// Prepares the folder for an attempt. Subtasks get `format` back from [`Output::open`].
-    pub fn recover(&self, is_from_scratch: bool, format: Vec<u8>) -> Result<Vec<u8>> {
+    pub fn recover(
+        &self,
+        context: &RecoveryContext<'_>,
+        committables: Option<Vec<Vec<u8>>>,
+        format: Vec<u8>,
+    ) -> Result<Vec<u8>> {
         let folder = Folder::open(&self.path)?;
-        if is_from_scratch && self.overwrite {
-            folder.delete_parts()?;
-        } else if is_from_scratch {
-            folder.expect_no_parts()?;
+        match committables {
+            None if self.overwrite => folder.delete_parts()?,
+            None => folder.expect_no_parts()?,
+            Some(covered) if context.presumed_newest().is_some() => {
+                if let Some(part) = folder.later_part(&Committable::decode_all(&covered)?)? {
+                    return Err(later_checkpoint(context, &part));
+                }
+            }
+            Some(_) => {}
         }
 
         folder.prepare()?;
@@ -201,10 +211,10 @@ impl<T: 'static, E: Encode<T>, P: Partitioner<T>> Sink<T> for PartitionedFileSin
 
     fn recover_in(
         &self,
-        _: &RecoveryContext<'_>,
+        context: &RecoveryContext<'_>,
         committables: Option<Vec<Vec<u8>>>,
     ) -> Result<Vec<u8>> {
-        self.output.recover(committables.is_none(), self.format.0.begin_attempt()?)
+        self.output.recover(context, committables, self.format.0.begin_attempt()?)
     }
 
     fn open(&self, context: &mut OpenContext<'_>) -> Result<Self::Writer> {

@@ -9,10 +9,10 @@ use crate::format::text::Encode;
 use crate::kit::advice::{REPLACE_OUTPUT, WRITE_BESIDE};
 use crate::kit::buffered_writer::BufferedWriter;
 use crate::kit::failpoints::failpoint;
+use crate::kit::lost_checkpoints::no_checkpoint;
 use crate::kit::writer_thread::WriterThread;
 use lock::FileLock;
 use lost_checkpoints::expect_no_later_part;
-pub(super) use lost_checkpoints::no_checkpoint;
 use part_files::{
     PartFiles, Target, file_error, folder_of, hidden, is_checkpointed, is_hidden, is_part_name,
     remove, sync_folder,
@@ -352,7 +352,16 @@ impl<E> FileSink<E> {
     }
 
     /// Commits the parts that the restored checkpoint covers, and deletes all parts that no checkpoint covers.
-    fn recover_parts(&self, committables: Option<Vec<Vec<u8>>>) -> Result {
+    fn recover_parts(
+        &self,
+        context: &RecoveryContext<'_>,
+        committables: Option<Vec<Vec<u8>>>,
+    ) -> Result {
+        if context.presumed_newest().is_some() {
+            let covered = committables.as_deref().unwrap_or_default();
+            expect_no_later_part(context, &self.earlier_part_files()?, covered)?;
+        }
+
         create_folder(&self.path, self.sync)?;
         failpoint!("file_sink::before_recover");
 
@@ -468,9 +477,7 @@ impl<T: 'static, E: Encode<T>> Sink<T> for FileSink<E> {
 
         let format = self.encode.begin_attempt()?;
         if !self.single {
-            let covered = committables.as_deref().unwrap_or_default();
-            expect_no_later_part(context, &self.earlier_part_files()?, covered)?;
-            self.recover_parts(committables)?;
+            self.recover_parts(context, committables)?;
             return encode(&(SingleFileState::New, format));
         }
 

@@ -22,7 +22,7 @@ pub(super) struct Attempt {
 impl Attempt {
     /// Creates the identity of a new attempt.
     pub(super) fn new(context: &RecoveryContext<'_>, run: Option<&JobRun>) -> Self {
-        let mut sink = format!("{}/{}", context.job(), context.uid());
+        let mut sink = sink_name(context.job(), &context.uid());
         // Not the location, which may be that of another job's checkpoints on another machine.
         let job = run.and_then(|run| run.job_id.as_ref().or(run.checkpoints.as_ref()));
         if let Some(job) = job {
@@ -32,6 +32,11 @@ impl Attempt {
         let id = format!("{:016x}{:016x}", random(), random());
         Attempt { id, sink }
     }
+}
+
+/// Returns the start of a sink's name in the markers.
+pub(super) fn sink_name(job: &str, uid: &str) -> String {
+    format!("{job}/{uid}")
 }
 
 /// The result of a recovery, for the subtasks.

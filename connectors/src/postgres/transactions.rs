@@ -78,7 +78,7 @@ pub(super) struct BlockedEpochs {
 pub(super) struct Rows<T> {
     target: Target,
     pub(super) begun: Begun,
-    connection: Connection,
+    pub(super) connection: Connection,
     /// `true` if the user has chosen the columns.
     pub(super) selected: bool,
     /// The fields whose strings are JSON strings, whatever they contain.
@@ -290,7 +290,7 @@ impl<T: Serialize> Rows<T> {
 }
 
 /// Returns `true` if the table of markers exists.
-fn has_markers(session: &mut Session) -> Result<bool, Failure> {
+pub(super) fn has_markers(session: &mut Session) -> Result<bool, Failure> {
     let found = session.client()?.query_typed_one(FIND_MARKERS, &[])?;
     Ok(found.get(0))
 }

@@ -5,6 +5,7 @@
 mod changes;
 mod json;
 mod kills;
+mod lost_checkpoints;
 mod moved;
 mod pace;
 mod pooler;

@@ -197,7 +197,7 @@ impl Checkpointing {
 
         let metadata = loaded.metadata.clone();
         let renames = find_renames(job, &loaded);
-        let restored = self.prepare(loaded, storage, renames);
+        let restored = self.prepare(self.presume_newest(loaded), storage, renames);
         let non_restored = non_restored_operators(&restored.job, job);
         self.check_non_restored(&non_restored, metadata.id, job)?;
 
@@ -312,7 +312,7 @@ impl Checkpointing {
         let loaded = self
             .load(&**storage, CheckpointSelector::Folder(folder), readers)
             .map_err(Error::user)?;
-        Ok(Some(self.prepare(loaded, storage, first.renames.clone())))
+        Ok(Some(self.prepare(self.presume_newest(loaded), storage, first.renames.clone())))
     }
 
     /// Fails if the storage has lost the newest checkpoint of this run. `found` is the newest that it still has of this run.
@@ -361,6 +361,14 @@ impl Checkpointing {
         Ok(())
     }
 
+    /// Lets sinks look for later output, if only the listing says that an earlier run's checkpoint is the newest.
+    fn presume_newest(&self, mut loaded: Loaded) -> Loaded {
+        if matches!(self.restore, Restore::Latest) && self.ledger.is_none() {
+            loaded.job = loaded.job.presuming_newest(Some(loaded.metadata.created));
+        }
+        loaded
+    }
+
     /// Prepares a loaded checkpoint for an attempt. It was looked up in `storage`, but may refer to another one.
     fn prepare(
         &self,
@@ -390,10 +398,8 @@ impl Checkpointing {
 
         let is_failover =
             self.copy.is_some_and(|copy| copy.is_failover && copy.id == loaded.metadata.id);
-        let is_presumed_newest = matches!(self.restore, Restore::Latest) && self.ledger.is_none();
         let job = restore_job(loaded.job.renamed(&from.renames), storage, &from)
-            .after_failover(is_failover)
-            .presuming_newest(is_presumed_newest.then_some(loaded.metadata.created));
+            .after_failover(is_failover);
         Restored { job: Arc::new(job), from, location }
     }
 

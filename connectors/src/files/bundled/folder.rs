@@ -1,6 +1,6 @@
 //! The folder of a sink, on this machine or in a bucket. Files appear in it as a whole.
 
-use super::parts::end_of_part;
+use super::parts::{end_of_part, is_later};
 use crate::files::sink::create_folder;
 use crate::files::sink::part_files::{folder_of, remove, sync_folder};
 use crate::files::source::names::{is_hidden, tidy_url};
@@ -8,11 +8,12 @@ use crate::files::source::objects::is_object;
 use crate::files::source::plan::list_folder;
 use crate::kit::advice::REPLACE_OUTPUT;
 use crate::kit::bucket::{Bucket, explained, failure};
-use crate::kit::bundle::Progress;
+use crate::kit::bundle::{Committable, Progress};
+use std::collections::HashSet;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::ops::ControlFlow::{self, Break, Continue};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::hash::random;
 use tidegate_engine::location::local_path;
@@ -23,10 +24,17 @@ const UNFINISHED: &str = ".unfinished-part-";
 /// A listing counts as sorted after this many further names in order. Those of a directory bucket of S3 have none.
 const NAMES_THAT_SHOW_ORDER: usize = 100;
 
+/// The parts of a bucket among which a start looks for those of a lost checkpoint. Each thousand takes a request.
+const MAX_CHECKED_PARTS: usize = 20_000;
+
+/// The partitions whose names a sink remembers to have synced. Most of them get no further file.
+const MAX_SYNCED_PARTITIONS: usize = 10_000;
+
 pub(super) struct Folder {
     /// The path or URL, with a slash at its end.
     root: String,
     bucket: Option<Bucket>,
+    synced_partitions: HashSet<PathBuf>,
 }
 
 impl Folder {
@@ -45,7 +53,11 @@ impl Folder {
             None
         };
         let text = if bucket.is_some() { &tidy_url(text) } else { text };
-        Ok(Folder { root: format!("{}/", text.trim_end_matches('/')), bucket })
+        Ok(Folder {
+            root: format!("{}/", text.trim_end_matches('/')),
+            bucket,
+            synced_partitions: HashSet::new(),
+        })
     }
 
     /// Fails if the folder can't be listed.
@@ -115,6 +127,12 @@ impl Folder {
         Ok(self.parts(1)?.pop())
     }
 
+    /// Returns a part that a later checkpoint has committed than the one with these committables.
+    pub fn later_part(&self, covered: &[Committable]) -> Result<Option<String>> {
+        let enough = if self.bucket.is_some() { MAX_CHECKED_PARTS } else { usize::MAX };
+        Ok(self.parts(enough)?.into_iter().find(|part| is_later(part, covered)))
+    }
+
     pub fn expect_no_parts(&self) -> Result {
         let Some(part) = self.first_part()? else {
             return Ok(());
@@ -162,9 +180,24 @@ impl Folder {
         }
     }
 
+    /// Creates the local folder of a partition, and syncs its name once.
+    fn create_partition(&mut self, partition: &Path) -> Result {
+        // A user may have deleted it since.
+        if self.synced_partitions.contains(partition) && partition.is_dir() {
+            return Ok(());
+        }
+
+        create_folder(partition, true)?;
+        if self.synced_partitions.len() == MAX_SYNCED_PARTITIONS {
+            self.synced_partitions.clear();
+        }
+        self.synced_partitions.insert(partition.to_owned());
+        Ok(())
+    }
+
     /// Creates a file with the content that `write` gives it. Returns its size.
     pub fn create(
-        &self,
+        &mut self,
         name: &str,
         progress: &Progress,
         write: impl FnOnce(&File) -> Result,
@@ -189,7 +222,7 @@ impl Folder {
             file.sync_all().map_err(&failed)?;
 
             let partition = folder_of(path.as_ref());
-            create_folder(partition, true)?;
+            self.create_partition(partition)?;
             progress.retry(|| fs::rename(&hidden, &path).map_err(&failed))?;
             sync_folder(partition)?;
         }

@@ -3,7 +3,7 @@
 //! A part is named `part-<subtask>-<first segment>-<attempt>-<end>`. So its name tells a recovery which rows are visible.
 
 use super::folder::Folder;
-use crate::kit::bundle::{Bundle, Cause, Contents, Piece, Progress, Target};
+use crate::kit::bundle::{Bundle, Cause, Committable, Contents, Piece, Progress, Target};
 use crate::kit::failpoints::failpoint;
 use std::fs::File;
 use tidegate_engine::error::Result;
@@ -23,8 +23,30 @@ pub(crate) trait PartFormat: Send + 'static {
     ) -> Result;
 }
 
+/// The origin of a part's rows.
+struct PartName {
+    subtask: u32,
+    attempt: u64,
+    /// The number after that of its last segment.
+    end: u64,
+}
+
 /// Returns the end of a part's segments; `None` for other files.
 pub(super) fn end_of_part(path: &str) -> Option<u64> {
+    parse_name(path).map(|name| name.end)
+}
+
+/// Returns `true` for a part with rows that came after the checkpoint with these committables.
+pub(super) fn is_later(path: &str, covered: &[Committable]) -> bool {
+    parse_name(path).is_some_and(|name| {
+        let is_of_writer =
+            |one: &&Committable| (one.run.attempt, one.subtask) == (name.attempt, name.subtask);
+        let end = covered.iter().filter(is_of_writer).map(Committable::end).max();
+        end.is_some_and(|end| name.end > end)
+    })
+}
+
+fn parse_name(path: &str) -> Option<PartName> {
     let name = path.rsplit('/').next()?;
     let stem = name.strip_suffix(".parquet").unwrap_or(name);
     let ["part", subtask, first, attempt, end] = stem.split('-').collect::<Vec<_>>()[..] else {
@@ -32,9 +54,11 @@ pub(super) fn end_of_part(path: &str) -> Option<u64> {
     };
 
     // Other programs call their files parts, too.
-    let has_numbers = subtask.parse::<u32>().is_ok() && first.parse::<u64>().is_ok();
-    let has_attempt = attempt.len() == 16 && u64::from_str_radix(attempt, 16).is_ok();
-    end.parse().ok().filter(|_| has_numbers && has_attempt)
+    if first.parse::<u64>().is_err() || attempt.len() != 16 {
+        return None;
+    }
+    let attempt = u64::from_str_radix(attempt, 16).ok()?;
+    Some(PartName { subtask: subtask.parse().ok()?, attempt, end: end.parse().ok()? })
 }
 
 pub(super) struct Parts<F> {

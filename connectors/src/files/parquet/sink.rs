@@ -107,10 +107,10 @@ impl<T: Serialize + DeserializeOwned + 'static, P: Partitioner<T>> Sink<T>
 
     fn recover_in(
         &self,
-        _: &RecoveryContext<'_>,
+        context: &RecoveryContext<'_>,
         committables: Option<Vec<Vec<u8>>>,
     ) -> Result<Vec<u8>> {
-        self.output.recover(committables.is_none(), Vec::new())
+        self.output.recover(context, committables, Vec::new())
     }
 
     fn open(&self, context: &mut OpenContext<'_>) -> Result<Self::Writer> {

@@ -1,11 +1,12 @@
 //! Recognizes from committed parts that a job has lost checkpoints. Resuming would repeat or replace those parts.
 
 use crate::files::staged::Committable;
+use crate::kit::lost_checkpoints::later_checkpoint;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
-use tidegate_engine::error::{Error, Result};
-use tidegate_engine::sink::{LockContext, RecoveryContext};
+use tidegate_engine::error::Result;
+use tidegate_engine::sink::RecoveryContext;
 use tidegate_engine::time::Timestamp;
 
 /// The name of a part that a checkpoint has committed: `part-<subtask>-<restored checkpoint>-<number>-<writer>`.
@@ -22,15 +23,6 @@ impl<'a> PartName<'a> {
         };
         Some(PartName { restored: restored.parse().ok()?, number: number.parse().ok()?, writer })
     }
-}
-
-/// Returns the error for a job that should resume, and whose committed `part` has outlived all of its checkpoints.
-pub(crate) fn no_checkpoint(context: &LockContext<'_>, part: &str) -> Error {
-    let checkpoints = context.run().checkpoints.as_deref().unwrap_or_default();
-    Error::user(format_args!(
-        "could not resume: {checkpoints} has no checkpoint, but an earlier run has committed output, such as {part}; bring \
-         its checkpoints back, or start once without --restore to replace that output"
-    ))
 }
 
 /// Fails if the job resumes by itself, and a later checkpoint than its own has committed one of these parts. `covered` are the
@@ -63,15 +55,8 @@ pub(super) fn expect_no_later_part(
             follows_restore || last.is_some_and(|last| name.number > *last)
         })
     };
-    let Some(part) = parts.iter().find(is_later) else {
-        return Ok(());
-    };
-
-    Err(Error::user(format_args!(
-        "could not resume from checkpoint {restored}: a later one has committed {}, and is gone; bring it back, or name a \
-         checkpoint with --restore PATH, which repeats the output since then",
-        part.display()
-    )))
+    let later = parts.iter().find(is_later);
+    later.map_or(Ok(()), |part| Err(later_checkpoint(context, &part.to_string_lossy())))
 }
 
 fn is_newer(file: &Path, time: Timestamp) -> bool {
