@@ -15,6 +15,7 @@ use super::storage::{
 };
 use super::stream;
 use super::transfers::transfer_all;
+use super::verification::{NamedFile, named_files};
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
@@ -78,15 +79,14 @@ pub fn load_verified(
     which: CheckpointSelector<'_>,
 ) -> Result<Loaded, CheckpointError> {
     let loaded = load_with(storage, which, Reading::VerifiedFiles, MAX_SMALL_FILES_BYTES)?;
-    let Loaded { metadata, folder, .. } = &loaded;
-    transfer_all(storage, &metadata.shared, VERIFIED_FILES_AT_ONCE, |file| {
-        verify_shared(storage, &metadata.shared_path(folder, file), file)
+    let own_folder = &loaded.folder;
+    let files = named_files(&loaded.metadata, own_folder);
+    transfer_all(storage, &files, VERIFIED_FILES_AT_ONCE, |file| match file {
+        // The load has verified these.
+        NamedFile::Subtask(folder, _) if folder == own_folder => Ok(()),
+        NamedFile::Subtask(base, subtask) => stream::verify_large(storage, base, subtask),
+        NamedFile::Shared(path, file) => verify_shared(storage, path, file),
     })?;
-
-    let base_files = metadata.base.iter().flat_map(|base| base.files());
-    for (folder, subtask) in base_files.filter(|(_, subtask)| subtask.embedded.is_none()) {
-        stream::verify_large(storage, &folder, subtask)?;
-    }
     Ok(loaded)
 }
 

@@ -2,7 +2,8 @@
 
 use super::checksum::{Checksum, Running};
 use super::file::{END, END_BYTES};
-use super::metadata::{CheckpointMetadata, FileRef};
+use super::metadata::{CheckpointMetadata, FileRef, SubtaskFile};
+use super::storage::join;
 
 /// A file of a checkpoint, as its metadata describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,24 +31,36 @@ pub fn parse_request(request: &str) -> (&str, u64) {
     parsed.unwrap_or((request, 0))
 }
 
-/// Returns all files of the checkpoint in `folder`, without its metadata.
-pub fn expected_files(metadata: &CheckpointMetadata, folder: &str) -> Vec<ExpectedFile> {
-    let expected = |path, file: &FileRef, has_end| ExpectedFile {
-        path,
-        length: file.length,
-        checksum: file.checksum,
-        has_end,
-        grows: file.is_log(),
-    };
+/// A file that the metadata of a checkpoint names.
+pub enum NamedFile<'a> {
+    /// The file of a subtask, with its folder: that of the checkpoint, or of its base.
+    Subtask(String, &'a SubtaskFile),
+    /// A shared file, with its path.
+    Shared(String, &'a FileRef),
+}
 
-    let of_subtasks = metadata.subtasks_in(folder).filter_map(|(folder, subtask)| {
-        Some(expected(subtask.path_in(&folder)?, &subtask.file, true))
-    });
-    let shared = metadata
-        .shared
-        .iter()
-        .map(|file| expected(metadata.shared_path(folder, file), file, false));
+/// Returns all files of the checkpoint in `folder`, without its metadata and the files that are embedded in that.
+pub fn named_files<'a>(metadata: &'a CheckpointMetadata, folder: &str) -> Vec<NamedFile<'a>> {
+    let of_subtasks = metadata.subtasks_in(folder).filter(|(_, file)| file.embedded.is_none());
+    let of_subtasks = of_subtasks.map(|(folder, file)| NamedFile::Subtask(folder, file));
+    let shared = metadata.shared.iter();
+    let shared = shared.map(|file| NamedFile::Shared(metadata.shared_path(folder, file), file));
     of_subtasks.chain(shared).collect()
+}
+
+/// Returns the same files, for a comparison of their bytes.
+pub fn expected_files(metadata: &CheckpointMetadata, folder: &str) -> Vec<ExpectedFile> {
+    let expected = |named| {
+        let (path, file, has_end) = match named {
+            NamedFile::Subtask(folder, SubtaskFile { file, .. }) => {
+                (join(&folder, &file.path), file, true)
+            }
+            NamedFile::Shared(path, file) => (path, file, false),
+        };
+        let FileRef { length, checksum, .. } = *file;
+        ExpectedFile { path, length, checksum, has_end, grows: file.is_log() }
+    };
+    named_files(metadata, folder).into_iter().map(expected).collect()
 }
 
 /// The bytes of a file that were compared, from which the comparison continues after the file has grown.

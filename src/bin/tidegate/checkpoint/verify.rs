@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use tidegate::engine::checkpoint::incremental::verify_shared;
 use tidegate::engine::checkpoint::load::read_snapshot;
 use tidegate::engine::checkpoint::storage::{METADATA, join};
+use tidegate::engine::checkpoint::verification::{NamedFile, named_files};
 use tidegate::engine::checkpoint::{BarrierKind, CheckpointError};
 
 /// The result of the check of one file.
@@ -143,28 +144,24 @@ fn verify_checkpoint(found: &Found, into: &mut Vec<Verified>) -> Vec<UnknownType
         return Vec::new();
     };
 
-    for (folder, subtask) in metadata.subtasks_in(folder) {
-        // The checksum of the metadata covers the files that it holds.
-        let Some(path) = subtask.path_in(&folder) else { continue };
-        into.push(Verified {
-            location: storage.location(&path),
-            length: subtask.file.length,
-            problem: read_snapshot(&**storage, &folder, subtask).err(),
-        });
-    }
-
-    for file in &metadata.shared {
-        let path = metadata.shared_path(folder, file);
-        let location = storage.location(&path);
-        // Several checkpoints may refer to the same file, or to the beginning of the same log.
-        if into.iter().any(|known| known.location == location && known.length >= file.length) {
-            continue;
+    for named in named_files(&metadata, folder) {
+        match named {
+            NamedFile::Subtask(folder, subtask) => into.push(Verified {
+                location: storage.location(&join(&folder, &subtask.file.path)),
+                length: subtask.file.length,
+                problem: read_snapshot(&**storage, &folder, subtask).err(),
+            }),
+            NamedFile::Shared(path, file) => {
+                // Several checkpoints may refer to the same file, or to the beginning of the same log.
+                let location = storage.location(&path);
+                let covers =
+                    |known: &Verified| known.location == location && known.length >= file.length;
+                if !into.iter().any(covers) {
+                    let problem = verify_shared(&**storage, &path, file).err();
+                    into.push(Verified { location, length: file.length, problem });
+                }
+            }
         }
-        into.push(Verified {
-            location,
-            length: file.length,
-            problem: verify_shared(&**storage, &path, file).err(),
-        });
     }
 
     UnknownTypes::find(&found.location(), &metadata)
