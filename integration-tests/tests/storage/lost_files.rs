@@ -88,6 +88,25 @@ fn a_job_does_not_resume_behind_parts_whose_checkpoint_was_deleted() {
 }
 
 #[test]
+fn partitions_and_parquet_show_that_their_newest_checkpoints_were_deleted() {
+    for output in [Output::Partitions, Output::Parquet] {
+        let folder = folder();
+        let job = Job { retained: 1000, output, ..Job::new(folder.path()) };
+        job.run(Restore::Nothing).expect("it runs");
+        for id in job.complete_checkpoints().into_iter().filter(|id| *id > 4) {
+            fs::remove_dir_all(job.path(&format!("checkpoints/chk-{id}"))).expect("it exists");
+        }
+
+        let error = job.run(Restore::Latest).expect_err("it must not repeat output");
+        assert!(
+            error.contains("a later one has committed") && error.contains("/part-0-"),
+            "{error}"
+        );
+        job.assert_exact();
+    }
+}
+
+#[test]
 fn a_resting_job_reports_a_lost_file_of_rocksdb_and_uploads_it_again() {
     for (is_cut, logs_changes) in [(false, false), (true, true)] {
         let folder = folder();

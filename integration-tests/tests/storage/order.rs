@@ -251,6 +251,16 @@ fn joins_of_streams() {
 }
 
 #[test]
+fn joins_as_of_a_time() {
+    check(&|events, namer| {
+        let (left, right) = events.fork();
+        let versions = right.filter(|event| event.at % 3 == 0).key_by(key);
+        let pairs = left.key_by(key).as_of_join(versions);
+        namer.appends(pairs.map(|left, right| (left.value, right.value)).boxed())
+    });
+}
+
+#[test]
 fn joins_and_groups_of_tables() {
     check(&|events, namer| {
         let [left, right] = tables(events);

@@ -17,6 +17,23 @@ pub enum Harm {
     DeleteFolder,
 }
 
+impl Harm {
+    fn choose(dice: &mut Rng) -> Self {
+        let harms = [Harm::Delete, Harm::CutShort, Harm::ChangeByte, Harm::DeleteFolder];
+        dice.choice(harms).expect("there are some")
+    }
+
+    /// Cuts the content of a file short, or changes one of its bytes.
+    fn spoil(self, mut bytes: Vec<u8>, dice: &mut Rng) -> Vec<u8> {
+        match dice.choice(0..bytes.len()) {
+            Some(at) if self == Harm::CutShort => bytes.truncate(at),
+            Some(at) => bytes[at] ^= 1 << dice.u8(..8),
+            None => {}
+        }
+        bytes
+    }
+}
+
 /// A harm to a file or folder of a job's checkpoints.
 #[derive(Debug)]
 pub struct Damage {
@@ -43,8 +60,7 @@ impl Damage {
         files.push(join(&newest, METADATA));
         files.sort();
 
-        let harms = [Harm::Delete, Harm::CutShort, Harm::ChangeByte, Harm::DeleteFolder];
-        let harm = dice.choice(harms).expect("there are some");
+        let harm = Harm::choose(dice);
         let mut path = dice.choice(files).expect("there are some");
         if harm == Harm::DeleteFolder {
             let folder = path.rsplit_once('/').filter(|_| dice.bool());
@@ -54,7 +70,7 @@ impl Damage {
     }
 
     /// Returns `true` if the folder then looks as if the checkpoint before had been the last.
-    pub fn hides_newest(&self) -> bool {
+    fn hides_newest(&self) -> bool {
         self.path == self.newest
             || self.harm == Harm::Delete && self.path == join(&self.newest, METADATA)
     }
@@ -62,7 +78,11 @@ impl Damage {
     /// Returns `true` if an error names the damaged file, or the checkpoint that has gone with it.
     pub fn is_named_in(&self, error: &str, storage: &dyn CheckpointStorage) -> bool {
         let named = if self.hides_newest() { &self.newest } else { &self.path };
-        error.contains(&storage.location(named))
+        // A new process knows of that checkpoint only by its output.
+        let names_output = ["a later one has committed", "an earlier run has committed"]
+            .iter()
+            .any(|words| error.contains(words));
+        error.contains(&storage.location(named)) || self.hides_newest() && names_output
     }
 
     /// Does the damage. A running job may just have deleted the file itself.
@@ -80,35 +100,50 @@ impl Damage {
     }
 
     fn rewrite(&self, storage: &dyn CheckpointStorage, dice: &mut Rng) {
-        let mut bytes = storage.read(&self.path, u64::MAX).unwrap_or_default();
-        if bytes.is_empty() {
-            return;
-        }
-
-        let at = dice.usize(..bytes.len());
-        match self.harm {
-            Harm::CutShort => bytes.truncate(at),
-            _ => bytes[at] ^= 1 << dice.u8(..8),
-        }
+        let Ok(bytes) = storage.read(&self.path, u64::MAX) else { return };
+        let bytes = self.harm.spoil(bytes, dice);
 
         let location = storage.location(&self.path);
-        if !Path::new(&location).is_absolute() {
+        if Path::new(&location).is_absolute() {
+            overwrite(location.as_ref(), &bytes);
+        } else {
             storage.write(&self.path, &[&bytes]).expect("the bucket is ours");
-        } else if let Ok(file) = File::options().write(true).open(location) {
-            file.write_all_at(&bytes, 0).expect("it is ours");
-            file.set_len(bytes.len() as u64).expect("it is ours");
         }
     }
 }
 
-/// Deletes a file or folder below the job's `--state-dir`, or all of that. Returns its path.
-pub fn delete_local_state(job: &Job, dice: &mut Rng) -> String {
+/// Harms a file or folder below the job's `--state-dir`, or deletes all of that. Returns what it has done.
+pub fn damage_local_state(job: &Job, dice: &mut Rng) -> String {
     let state = job.path("state");
-    let file = dice.choice(files_below(&state)).unwrap_or_else(|| state.clone());
-    let candidates: Vec<_> = file.ancestors().filter(|path| path.starts_with(&state)).collect();
-    let path = dice.choice(candidates).expect("there is one");
+    let mut files = files_below(&state);
+    // RocksDB never reads most of its other files.
+    if dice.u8(..4) > 0 {
+        let names = [".sst", "MANIFEST-", "state-log-"];
+        files.retain(|file| names.iter().any(|name| file.to_string_lossy().contains(name)));
+    }
+    let mut path = dice.choice(files).unwrap_or_else(|| state.clone());
 
     // The job may add and delete files meanwhile.
-    let _ = fs::remove_file(path).or_else(|_| fs::remove_dir_all(path));
-    path.display().to_string()
+    let harm = Harm::choose(dice);
+    match harm {
+        Harm::Delete => drop(fs::remove_file(&path)),
+        Harm::DeleteFolder => {
+            let folders = path.ancestors().skip(1).filter(|folder| folder.starts_with(&state));
+            path = dice.choice(folders.collect::<Vec<_>>()).unwrap_or(&state).to_owned();
+            drop(fs::remove_dir_all(&path));
+        }
+        Harm::CutShort | Harm::ChangeByte => {
+            let bytes = harm.spoil(fs::read(&path).unwrap_or_default(), dice);
+            overwrite(&path, &bytes);
+        }
+    }
+    format!("{harm:?} of {}", path.display())
+}
+
+/// Changes a file in its place, so that all of its names and readers see that.
+fn overwrite(path: &Path, bytes: &[u8]) {
+    if let Ok(file) = File::options().write(true).open(path) {
+        file.write_all_at(bytes, 0).expect("it is ours");
+        file.set_len(bytes.len() as u64).expect("it is ours");
+    }
 }

@@ -1,6 +1,6 @@
 //! One job with random settings, and one kind of fault.
 
-use super::damage::{Damage, Harm, delete_local_state};
+use super::damage::{Damage, Harm, damage_local_state};
 use super::process::{End, Life, Process};
 use crate::job::{Job, Output, folder};
 use crate::numbers::{Next, RECORDS};
@@ -54,10 +54,10 @@ impl Round {
     /// Plays the round, and returns its fault and its outcome.
     pub fn play(&mut self, recorder: &SyncRecorder) -> String {
         let (fault, outcome) = match self.dice.u8(..20) {
-            ..8 => ("loss of power", self.lose_power(recorder)),
-            8..13 => ("damage under a running job", self.damage_running()),
-            13..17 => ("damage between two runs", self.damage_stopped()),
-            17 => ("deletion in --state-dir", self.delete_local_state()),
+            ..7 => ("loss of power", self.lose_power(recorder)),
+            7..11 => ("damage under a running job", self.damage_running()),
+            11..15 => ("damage between two runs", self.damage_stopped()),
+            15..18 => ("damage in --state-dir", self.damage_local_state()),
             18 => ("full disk", self.fill_disk()),
             _ => ("wrong clock", self.shift_clock()),
         };
@@ -130,9 +130,7 @@ impl Round {
         self.start_and_hold(&[]).kill();
         self.note_output();
 
-        // Few targets would show that a later checkpoint has existed.
-        let mut damages = std::iter::repeat_with(|| Damage::choose(&self.job, &mut self.dice));
-        let damage = damages.find(|damage| !damage.hides_newest()).expect("there is no end");
+        let damage = Damage::choose(&self.job, &mut self.dice);
         self.events.push(format!("{damage:?}"));
         damage.apply(&self.job, &mut self.dice);
 
@@ -142,13 +140,13 @@ impl Round {
         }
     }
 
-    fn delete_local_state(&mut self) -> &'static str {
+    fn damage_local_state(&mut self) -> &'static str {
         self.job.spills = true;
         let process = self.start_and_hold(&[]);
-        let path = delete_local_state(&self.job, &mut self.dice);
-        self.events.push(format!("{path} is deleted"));
+        let done = damage_local_state(&self.job, &mut self.dice);
+        self.events.push(done);
 
-        process.order(Next::Read);
+        process.order(if self.dice.bool() { Next::Read } else { Next::Fail });
         assert_eq!(self.wait(process), End::Finished);
         self.expect_exact()
     }
