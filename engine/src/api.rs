@@ -14,7 +14,6 @@ mod chaining;
 mod changes;
 mod checked;
 mod connect;
-mod endpoints;
 mod joins;
 mod keyed;
 mod lineage;

@@ -15,7 +15,6 @@
 pub mod backing_store;
 mod barrier;
 mod base;
-mod by_reference;
 pub(crate) mod canonical;
 pub mod checksum;
 mod chunked_buffer;

@@ -25,8 +25,7 @@ pub struct Node<In, Op, D> {
     op: Op,
     down: D,
     name: Rc<str>,
-    /// `true` if the vertex has this subtask. Otherwise the operator was not opened, and gets no
-    /// records, turns or snapshots.
+    /// `true` if the vertex has this subtask. Otherwise the operator was not opened and is never called.
     present: bool,
     /// `true` while signals wait in `held` until a turn resumes the operator.
     suspended: bool,
@@ -47,27 +46,6 @@ pub struct Node<In, Op, D> {
     spilled: bool,
     origin: RecordOrigin,
     input: PhantomData<fn(In)>,
-}
-
-/// Runs a hook that processes no record. Adds the operator's name to its error or panic.
-#[inline(always)]
-fn run_hook<R>(
-    name: &Rc<str>,
-    origin: &RecordOrigin,
-    hook: impl FnOnce() -> Result<R>,
-) -> Result<R> {
-    let mark = HookMark::new(name);
-    let result = origin.without(hook);
-    mark.disarm();
-    match result {
-        Ok(value) => Ok(value),
-        Err(error) => Err(named(error, name).without_record()),
-    }
-}
-
-#[cold]
-fn named(error: Error, name: &str) -> Error {
-    error.at(name).without_record_of_other_thread()
 }
 
 impl<In, Op, D> Node<In, Op, D>
@@ -108,10 +86,21 @@ where
         self
     }
 
-    /// Runs a hook that processes no record.
+    /// Runs a hook that processes no record. Adds the operator's name to its error or panic.
     #[inline(always)]
     fn guarded<R>(&mut self, hook: impl FnOnce(&mut Op, &mut D) -> Result<R>) -> Result<R> {
-        run_hook(&self.name, &self.origin, || hook(&mut self.op, &mut self.down))
+        let mark = HookMark::new(&self.name);
+        let result = self.origin.without(|| hook(&mut self.op, &mut self.down));
+        mark.disarm();
+        match result {
+            Ok(value) => Ok(value),
+            Err(error) => Err(self.named(error).without_record()),
+        }
+    }
+
+    #[cold]
+    fn named(&self, error: Error) -> Error {
+        error.at(&self.name).without_record_of_other_thread()
     }
 
     fn handle(&mut self, signal: Signal) -> Result {
@@ -246,7 +235,7 @@ where
         mark.disarm();
         match result {
             Ok(()) => Ok(()),
-            Err(error) => Err(named(error, &self.name)),
+            Err(error) => Err(self.named(error)),
         }
     }
 
@@ -309,7 +298,7 @@ where
 
     fn notify(&mut self, notice: Notice) -> Result {
         if self.checkpoints.as_mut().is_some_and(|checkpoints| checkpoints.notify(notice)) {
-            self.declare()(&mut StateVisitor::abort_snapshot())?;
+            self.guarded(|op, _| op.state(&mut StateVisitor::abort_snapshot()))?;
         }
 
         if let Notice::Completed { id, .. } = notice
@@ -338,7 +327,7 @@ where
 
         self.spill_if_requested()?;
         if self.spilled {
-            self.declare()(&mut StateVisitor::enforce_memory_limit())?;
+            self.guarded(|op, _| op.state(&mut StateVisitor::enforce_memory_limit()))?;
         }
 
         if self.suspended && self.down.room() {

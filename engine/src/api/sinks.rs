@@ -1,15 +1,15 @@
 //! The ends of streams.
 
-use super::endpoints::{SinkOf, register_sink};
 use super::partition::set_parallelism;
 use super::stream::{DataStream, GraphPosition};
 use super::upstream::{StageFactory, Upstream};
 use crate::build::BuildContext;
-use crate::checkpoint::StateParameters;
+use crate::checkpoint::{RestoredJob, StateParameters};
+use crate::copies::Role;
 use crate::error::{Error, Result};
-use crate::graph::{OperatorId, SINK_KIND};
-use crate::job::GraphRef;
-use crate::sink::{Sink, SinkStage, SinkWriter, committables};
+use crate::graph::{JobGraph, OperatorId, SINK_KIND};
+use crate::job::{GraphRef, RegionBound};
+use crate::sink::{RecoveryContext, Sink, SinkStage, SinkWriter, committables};
 use std::sync::Arc;
 
 /// The sink at the end of a stream, to name it or to set its parallelism; made by [`DataStream::sink`].
@@ -24,11 +24,37 @@ pub(super) fn enter_sink<T: Send + 'static, S: Sink<T>>(
     operator: OperatorId,
     sink: S,
 ) -> impl StageFactory<SinkStage<T, S::Writer>> + use<T, S> {
-    let shared = Arc::new(SinkOf::<T, S>::new(sink));
-    register_sink(graph, operator, shared.clone());
+    let sink = Arc::new(sink);
+    let checked = sink.clone();
+    let locked = sink.clone();
+    let recovered = sink.clone();
+    let described = sink.clone();
+
+    graph.edit(|g| {
+        if let Some(instead) = checked.local_only() {
+            g.set_local(operator, instead);
+        }
+        if checked.is_region_bound() {
+            g.set_region_bound(operator, RegionBound::Sink);
+        }
+        if !described.keeps_dead_letters() {
+            g.copies
+                .roles
+                .insert(operator, Role::Writes(Arc::new(move |begun| described.mirror(begun))));
+        }
+        g.resumption.add_parameters(operator, checked.state_parameters());
+        g.add_check(operator, Arc::new(move || checked.check()));
+
+        g.add_lock(operator, Arc::new(move |context| locked.lock(context)));
+
+        let recover = move |job: &JobGraph, from: Option<&RestoredJob>| {
+            let context = RecoveryContext::new(job, operator, from);
+            recovered.recover_in(&context, context.committables()?)
+        };
+        g.add_recovery(operator, Arc::new(recover));
+    });
 
     move |cx: &mut BuildContext| {
-        let sink = &shared.sink;
         let name = cx.name(operator);
         // A task runs as many subtasks as its widest vertex, so this one may have no writer. A rehearsal has none.
         let writes = cx.has_subtask(operator) && cx.participant.rehearsal().is_none();

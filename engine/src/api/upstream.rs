@@ -1,11 +1,11 @@
 //! The chain of a stream while it is defined, and how it becomes the chain of a task.
 
-use super::endpoints::register_source;
 use super::sealed::Sealed;
 use crate::build::{BuildContext, Prototype};
+use crate::copies::Role;
 use crate::error::Result;
 use crate::graph::{OperatorId, TaskId};
-use crate::job::{Factory, GraphRef};
+use crate::job::{GraphRef, RegionBound};
 use crate::node::Node;
 use crate::operator::{Operator, OperatorFactory};
 use crate::source::{Source, SourceHead};
@@ -51,31 +51,57 @@ impl<S: Source> Upstream for FromSource<S> {
     {
         let source = Arc::new(self.source);
         let operator = self.operator;
-        let gate = graph.edit(|g| g.gate.clone());
-        register_source(graph, operator, source.clone());
+        let checked = source.clone();
 
-        let factory: Factory = Arc::new(move |cx: &mut BuildContext| {
-            // The end of the chain comes first, so that operators find the side outputs of later
-            // stages.
-            let down = make(cx)?;
-            let name = cx.name(operator);
+        graph.edit(|g| {
+            g.has_exclusive_source |= !checked.allows_trial();
+            if checked.follows_tables() {
+                g.copies.roles.insert(operator, Role::FollowsTables);
+            }
+            if !checked.replayable() {
+                g.set_not_replayable(operator);
+            }
+            if let Some(instead) = checked.local_only() {
+                g.set_local(operator, instead);
+            }
+            if checked.is_region_bound() {
+                g.set_region_bound(operator, RegionBound::Source);
+            }
 
-            // A later vertex may have more subtasks, and those read nothing.
-            let reads = cx.has_subtask(operator) && cx.participant.reads_records();
-            let reader = if reads {
-                Some(source.open(&mut cx.open(operator)).map_err(|error| error.at(&name))?)
-            } else {
-                None
+            let resumed = source.clone();
+            let check_splits =
+                move |splits: &[Vec<u8>], may_drop| resumed.check_splits(splits, may_drop);
+            g.resumption.add_split_check(operator, Arc::new(check_splits));
+            g.resumption.add_parameters(operator, source.state_parameters());
+
+            let runs = source.clone();
+            g.add_lock(operator, Arc::new(move |_| runs.begin_run()));
+            let begins = source.clone();
+            g.add_recovery(operator, Arc::new(move |_, _| begins.begin()));
+            g.add_check(operator, Arc::new(move || checked.check()));
+
+            let gate = g.gate.clone();
+            let factory = move |cx: &mut BuildContext| {
+                // The end of the chain comes first, so that operators find the side outputs of later stages.
+                let down = make(cx)?;
+                let name = cx.name(operator);
+
+                // A later vertex may have more subtasks, and those read nothing.
+                let reads = cx.has_subtask(operator) && cx.participant.reads_records();
+                let reader = if reads {
+                    Some(source.open(&mut cx.open(operator)).map_err(|error| error.at(&name))?)
+                } else {
+                    None
+                };
+
+                let head = SourceHead::<S, D>::new(reader, name, cx.stats_of(operator), down)
+                    .behind(gate.clone())
+                    .tracked_by(cx.open(operator).split_tracker())
+                    .participate(cx.participant.clone(), cx.identity(operator));
+                Ok(Box::new(head) as Box<dyn Head>)
             };
-
-            let head = SourceHead::<S, D>::new(reader, name, cx.stats_of(operator), down)
-                .behind(gate.clone())
-                .tracked_by(cx.open(operator).split_tracker())
-                .participate(cx.participant.clone(), cx.identity(operator));
-            Ok(Box::new(head) as Box<dyn Head>)
+            g.set_factory(self.task, Arc::new(factory));
         });
-        let task = self.task;
-        graph.edit(|g| g.set_factory(task, factory));
     }
 }
 

@@ -22,7 +22,7 @@ use std::iter::successors;
 pub(super) fn load(
     from: &mut RestoredOperator<'_>,
     name: &str,
-    state: &mut dyn CheckpointedState,
+    state: &mut (impl CheckpointedState + ?Sized),
 ) -> Result {
     // A state that fails the check of its type still counts as declared.
     from.skip(&[name]);
@@ -84,7 +84,7 @@ pub(super) fn load(
 fn replay_logs(
     from: &RestoredOperator<'_>,
     name: &str,
-    state: &mut dyn CheckpointedState,
+    state: &mut (impl CheckpointedState + ?Sized),
     conversion: Option<&Conversion>,
 ) -> Result {
     let of_keys = conversion.map(Conversion::of_removed_keys);
@@ -116,7 +116,7 @@ fn suggest_savepoint(error: Error) -> Error {
 fn prepare_types(
     from: &RestoredOperator<'_>,
     name: &str,
-    state: &mut dyn CheckpointedState,
+    state: &mut (impl CheckpointedState + ?Sized),
 ) -> Result<(Option<Conversion>, bool)> {
     let value = state.value_type();
     let accepted = match from.value_type(name) {
@@ -143,7 +143,7 @@ fn prepare_types(
 fn finish_table(
     from: &RestoredOperator<'_>,
     name: &str,
-    state: &mut dyn CheckpointedState,
+    state: &mut (impl CheckpointedState + ?Sized),
 ) -> Result {
     if let Some(deadline) = from.participant.warm_up_deadline() {
         state.visit_table(&mut |table| table.warm_up(deadline))?;
@@ -159,7 +159,7 @@ fn finish_table(
 }
 
 /// Loads the entries of one key group. A state checks its memory only within a large group, and all may be small.
-fn load_group(state: &mut dyn CheckpointedState, entries: &mut Entries<'_>) -> Result {
+fn load_group(state: &mut (impl CheckpointedState + ?Sized), entries: &mut Entries<'_>) -> Result {
     state.load(entries)?;
     state.enforce_memory_limit()
 }
@@ -184,7 +184,7 @@ fn expected_entries(
 fn adopt_preloaded(
     from: &RestoredOperator<'_>,
     name: &str,
-    state: &mut dyn CheckpointedState,
+    state: &mut (impl CheckpointedState + ?Sized),
 ) -> Result<bool> {
     let base = from.base_of(name);
     let mut preloaded = base.and_then(|base| from.participant.take_table(base, from.uid(), name));
@@ -230,7 +230,7 @@ fn visit_entries(
 fn load_files(
     from: &RestoredOperator<'_>,
     name: &str,
-    state: &mut dyn CheckpointedState,
+    state: &mut (impl CheckpointedState + ?Sized),
     files: &RestoredFiles<'_>,
 ) -> Result {
     let has_same_groups = files.key_groups == from.share().max_parallelism;
@@ -250,7 +250,7 @@ fn load_files(
 /// Fails if a key in the files doesn't hash into the key group that it begins with.
 fn check_keys(
     from: &RestoredOperator<'_>,
-    state: &mut dyn CheckpointedState,
+    state: &mut (impl CheckpointedState + ?Sized),
     files: &RestoredFiles<'_>,
     hash_key: HashKey,
 ) -> Result {
@@ -267,7 +267,7 @@ fn check_keys(
 fn load_entries(
     from: &RestoredOperator<'_>,
     name: &str,
-    state: &mut dyn CheckpointedState,
+    state: &mut (impl CheckpointedState + ?Sized),
     files: &RestoredFiles<'_>,
     conversion: Option<&Conversion>,
 ) -> Result {

@@ -38,7 +38,6 @@ pub use to_json::to_json;
 
 use crate::error::{Error, Result};
 use crate::sync::Mutex;
-use node::Node;
 use serde::de::DeserializeOwned;
 use std::any::{TypeId, type_name};
 use std::borrow::Cow;
@@ -57,28 +56,23 @@ const CHECKSUM: usize = 17;
 
 /// Returns the name that a type is stored under. It is computed once per type and program.
 pub fn stored_name<T: DeserializeOwned + 'static>() -> &'static str {
-    name_type(type_name::<T>(), TypeId::of::<T>(), trace::<T>)
-}
-
-/// Computes a stored name. This function has no type parameter, so it is compiled only once.
-fn name_type(path: &'static str, id: TypeId, trace: fn(Rules) -> Node) -> &'static str {
     static KNOWN: OnceLock<Mutex<HashMap<TypeId, &'static str>>> = OnceLock::new();
-
+    let path = type_name::<T>();
     // Types of the standard library don't change, so their path is enough.
     if !has_foreign_path(path) {
         return path;
     }
 
     let known = KNOWN.get_or_init(Mutex::default);
-    if let Some(name) = known.lock().get(&id) {
+    if let Some(name) = known.lock().get(&TypeId::of::<T>()) {
         return name;
     }
 
     // Without the lock, because this runs the type's own code. The name is leaked once per type.
-    let root = trace(Rules::Present);
+    let root = trace::<T>(Rules::Present);
     let schema = root.schema();
     if schema.as_ref().is_some_and(|schema| schema.len() > MAX_SCHEMA_BYTES) {
-        keep_earlier_schema(trace);
+        keep_earlier_schema::<T>();
     }
 
     let name: &'static str = match schema {
@@ -88,7 +82,7 @@ fn name_type(path: &'static str, id: TypeId, trace: fn(Rules) -> Node) -> &'stat
     if root.is_unreadable() {
         UNREADABLE.lock().insert(name);
     }
-    known.lock().entry(id).or_insert(name)
+    known.lock().entry(TypeId::of::<T>()).or_insert(name)
 }
 
 /// The names of types that bincode writes and can't read.
@@ -111,8 +105,8 @@ pub(crate) fn check_readable(name: &str) -> Result {
 static EARLIER: Mutex<BTreeMap<String, &'static str>> = Mutex::new(BTreeMap::new());
 
 /// Keeps the schema that earlier versions found for a type, if they stored its checksum.
-fn keep_earlier_schema(trace: fn(Rules) -> Node) {
-    let long = |rules| trace(rules).schema().filter(|s| s.len() > MAX_SCHEMA_BYTES);
+fn keep_earlier_schema<T: DeserializeOwned>() {
+    let long = |rules| trace::<T>(rules).schema().filter(|s| s.len() > MAX_SCHEMA_BYTES);
     if long(Rules::Earlier).is_some()
         && let Some(schema) = long(Rules::EarlierByName)
     {

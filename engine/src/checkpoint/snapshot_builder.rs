@@ -151,7 +151,11 @@ impl SnapshotBuilder {
     }
 
     /// Starts the snapshot of a keyed state, or of its changes.
-    pub(super) fn start_keyed(&mut self, name: &str, state: &mut dyn CheckpointedState) -> Result {
+    pub(super) fn start_keyed(
+        &mut self,
+        name: &str,
+        state: &mut (impl CheckpointedState + ?Sized),
+    ) -> Result {
         let (key, _) = state.types();
         let value = state.value_type();
         self.describe(name, state.entry_codec());
@@ -200,7 +204,7 @@ impl SnapshotBuilder {
     pub(super) fn save_keyed(
         &mut self,
         name: &str,
-        state: &mut dyn CheckpointedState,
+        state: &mut (impl CheckpointedState + ?Sized),
         budget: usize,
     ) -> Result {
         if let Some((_, position)) = self.changed.iter().find(|(changed, _)| changed == name) {

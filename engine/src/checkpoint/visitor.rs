@@ -7,7 +7,6 @@
 
 pub use super::snapshot_builder::SnapshotBuilder;
 
-use super::by_reference::ByReference;
 use super::codec::{StateValue, decode, encode};
 use super::conversion::EntryCodec;
 use super::entry_type::Layout;
@@ -224,10 +223,6 @@ impl<'a> StateVisitor<'a> {
 
     /// Visits keyed state.
     pub fn keyed(&mut self, name: &str, state: &mut (impl CheckpointedState + ?Sized)) -> Result {
-        self.entries(name, &mut ByReference(state))
-    }
-
-    fn entries(&mut self, name: &str, state: &mut dyn CheckpointedState) -> Result {
         match &mut self.0 {
             Mode::StartSnapshot(builder) => builder.start_keyed(name, state),
             Mode::WriteSnapshot(builder, budget) => builder.save_keyed(name, state, *budget),
@@ -250,12 +245,12 @@ impl<'a> StateVisitor<'a> {
 
     /// Visits a list whose elements are distributed round robin after a recovery.
     pub fn list(&mut self, name: &str, state: &mut (impl CheckpointedList + ?Sized)) -> Result {
-        self.elements(name, StateKind::List, &mut ByReference(state))
+        self.elements(name, StateKind::List, state)
     }
 
     /// Visits a list of which each subtask gets the elements of all subtasks after a recovery.
     pub fn union(&mut self, name: &str, state: &mut (impl CheckpointedList + ?Sized)) -> Result {
-        self.elements(name, StateKind::Union, &mut ByReference(state))?;
+        self.elements(name, StateKind::Union, state)?;
         if let Mode::Load(from) = &self.0 {
             from.warn_of_union(name);
         }
@@ -268,7 +263,7 @@ impl<'a> StateVisitor<'a> {
         name: &str,
         state: &mut (impl CheckpointedList + ?Sized),
     ) -> Result {
-        self.elements(name, StateKind::Broadcast, &mut ByReference(state))
+        self.elements(name, StateKind::Broadcast, state)
     }
 
     /// Visits one value per subtask. After a recovery, each subtask gets all old values, combined
@@ -315,7 +310,7 @@ impl<'a> StateVisitor<'a> {
         &mut self,
         name: &str,
         kind: StateKind,
-        state: &mut dyn CheckpointedList,
+        state: &mut (impl CheckpointedList + ?Sized),
     ) -> Result {
         match &mut self.0 {
             Mode::StartSnapshot(builder) => {
@@ -352,7 +347,7 @@ fn load_elements(
     from: &mut RestoredOperator<'_>,
     name: &str,
     kind: StateKind,
-    state: &mut dyn CheckpointedList,
+    state: &mut (impl CheckpointedList + ?Sized),
 ) -> Result {
     // A state that fails the check of its type still counts as declared.
     from.skip(&[name]);

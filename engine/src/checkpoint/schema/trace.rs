@@ -45,12 +45,7 @@ pub(super) fn trace_values<T: DeserializeOwned>(rules: Rules, keep: &mut dyn FnM
 }
 
 /// Traces a type like [`trace_values`], with the settings of a new budget.
-pub(super) fn trace_with<T: DeserializeOwned>(budget: Budget, keep: &mut dyn FnMut(T)) -> Node {
-    run_passes(budget, &mut |from| T::deserialize(from).map(&mut *keep).is_ok())
-}
-
-/// Repeats `deserialize`, which returns `true` if the type has accepted the made-up values.
-fn run_passes(mut budget: Budget, deserialize: &mut dyn FnMut(Tracer<'_, '_>) -> bool) -> Node {
+pub(super) fn trace_with<T: DeserializeOwned>(mut budget: Budget, keep: &mut dyn FnMut(T)) -> Node {
     let mut root = Node::Unseen;
     let present = budget.rules == Rules::Present;
     let (passes, panics) = if present { (PASSES, PANICS) } else { (EARLIER_PASSES, 1) };
@@ -64,7 +59,8 @@ fn run_passes(mut budget: Budget, deserialize: &mut dyn FnMut(Tracer<'_, '_>) ->
 
         let from = Tracer { node: &mut root, budget: &mut budget };
         // User code may panic on made-up values.
-        let result = catch_unwind(AssertUnwindSafe(|| deserialize(from)));
+        let result =
+            catch_unwind(AssertUnwindSafe(|| T::deserialize(from).map(&mut *keep).is_ok()));
         panicked += usize::from(result.is_err());
         if panicked == panics {
             if present {
