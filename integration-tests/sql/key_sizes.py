@@ -23,6 +23,7 @@ QUERIES = {
 }
 KINDS = ["sorted-state", "map-state", "in-order", "interval-join", "as-of-join"]
 
+# Returns the command line for a number of rows in each key.
 Command = Callable[[int], list[object]]
 
 
@@ -32,9 +33,12 @@ class Rows(NamedTuple):
     state_megabytes: int
 
     def write(self) -> Path:
+        """Writes each row with its time, and with its key for each size."""
         path = folder() / "rows.csv"
         with path.open("w") as lines:
-            lines.writelines(f"{number},{number:x<{self.width}}\n" for number in range(self.number))
+            for number in range(self.number):
+                keys = ",".join(str(number % (self.number // size)) for size in self.sizes())
+                lines.write(f"{number},{number},{keys},{number:x<{self.width}}\n")
         return path
 
     def sizes(self) -> list[int]:
@@ -44,9 +48,10 @@ class Rows(NamedTuple):
 INPUTS = {"long": Rows(150_000, 2000, 64), "short": Rows(600_000, 20, 16)}
 
 
-def in_sql(query: str, path: Path) -> Command:
-    def command(keys: int) -> list[object]:
-        table = f"""CREATE TABLE e (v BIGINT, text STRING, k AS MOD(v, {keys}), t AS TO_TIMESTAMP_LTZ(v, 3),
+def in_sql(query: str, rows: Rows, path: Path) -> Command:
+    def command(size: int) -> list[object]:
+        keys = ", ".join("k BIGINT" if other == size else f"unused{other} BIGINT" for other in rows.sizes())
+        table = f"""CREATE TABLE e (v BIGINT, t TIMESTAMP(3), {keys}, text STRING,
             WATERMARK FOR t AS t - INTERVAL '1' DAY) {files(path, "csv")}"""
         return [SQL, f"{table} CREATE TABLE o (text STRING) WITH ('connector' = 'blackhole'); INSERT INTO o {query}"]
 
@@ -54,7 +59,7 @@ def in_sql(query: str, path: Path) -> Command:
 
 
 def in_rust(kind: str, rows: Rows) -> Command:
-    return lambda keys: [f"{PROGRAMS}/examples/key_sizes", kind, rows.number, keys, rows.width]
+    return lambda size: [f"{PROGRAMS}/examples/key_sizes", kind, rows.number, rows.number // size, rows.width]
 
 
 def sweep(name: str, command: Command, rows: Rows) -> bool:
@@ -62,7 +67,7 @@ def sweep(name: str, command: Command, rows: Rows) -> bool:
     options = ["--state-backend=rocksdb", f"--state-memory={rows.state_megabytes}"]
     best = [float("inf")] * len(rows.sizes())
     for _ in range(ATTEMPTS):
-        times = [measure(*command(rows.number // size), *options).seconds for size in rows.sizes()]
+        times = [measure(*command(size), *options).seconds for size in rows.sizes()]
         best = list(map(min, best, times))
         factor = max(best) / max(best[0], best[-1])
         if factor <= MAX_FACTOR:
@@ -76,7 +81,7 @@ def sweep_all(rows: Rows, wanted: str) -> list[str]:
     """Returns the jobs that are beyond the limit."""
     print(f"growth: {rows.number:,} rows of {rows.width:,} bytes, with {rows.sizes()} rows for each key", flush=True)
     path = rows.write()
-    jobs = {f"SQL, {name}": in_sql(query, path) for name, query in QUERIES.items()}
+    jobs = {f"SQL, {name}": in_sql(query, rows, path) for name, query in QUERIES.items()}
     jobs |= {f"Rust, {kind}": in_rust(kind, rows) for kind in KINDS}
     return [name for name, command in jobs.items() if wanted in name and not sweep(name, command, rows)]
 
