@@ -178,10 +178,11 @@ impl Call {
     pub fn add_paged(
         &self,
         accumulator: &mut Accumulator,
-        tail: Tree<'_, Value, Value, i64>,
+        mut tail: Tree<'_, Value, Value, i64>,
         value: &Value,
         weight: i64,
     ) -> Result {
+        tail.count_new(value);
         let counts = accumulator.counts().map(|head| PagedMap::new(head, tail));
         let counts = counts.filter(|_| !value.is_missing());
         let Some(mut counts) =

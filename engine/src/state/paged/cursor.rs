@@ -4,18 +4,12 @@ use super::page::{
     Branch, Child, DIRECTORY, Directory, Header, Page, PageId, items_in, missing_page,
 };
 use super::routes::Route;
+use super::sizing::Capacity;
 use crate::checkpoint::{Key, StateValue};
 use crate::error::Result;
 use crate::hash::part_hash;
 use crate::memory::{prefetch, search_uncached};
 use crate::state::{BackedTable, Size};
-
-/// The sizes at which a page splits.
-#[derive(Clone, Copy)]
-pub(super) struct Capacity {
-    pub items: usize,
-    pub leaf_bytes: usize,
-}
 
 /// The pages of one key.
 pub(super) struct KeyPages<'a, K, S, V> {
@@ -322,17 +316,26 @@ impl<'a, K: Key, S: StateValue + Clone, V: StateValue> Cursor<'a, K, S, V> {
     }
 
     fn insert_into_leaf(&mut self, item: (S, V)) -> Result<Split<S>> {
+        let (capacity, bytes, in_tree) =
+            (self.capacity, Size::of(&item).bytes, self.header.root.len);
+
+        // Items that come in order leave full pages behind, which stay unchanged. A route counts no index, but it never leads to
+        // the end either.
+        if self.index == in_tree && capacity.is_leaf_full(self.offset, bytes, in_tree) {
+            let last = self.pages.get(self.page)?.and_then(|leaf| leaf.items().last());
+            let bound = last.ok_or_else(missing_page)?.0.clone();
+            return Ok(Some((bound, self.pages.add(1, Page::Leaf(vec![item]))?)));
+        }
+
         let Page::Leaf(items) = self.pages.get_mut(self.page)? else { return Err(missing_page()) };
         prefetch(&items[self.offset..]);
-        let is_large = items.len() * Size::of(&item).bytes >= self.capacity.leaf_bytes;
+        let is_full = capacity.is_leaf_full(items.len(), bytes, in_tree);
         items.insert(self.offset, item);
-        if items.len() < self.capacity.items && !is_large {
+        if !is_full {
             return Ok(None);
         }
 
-        // Items that come in order leave full pages behind. A route counts no index, but it never leads to the end either.
-        let is_last = self.index == self.header.root.len;
-        let kept = if is_last { self.offset } else { items.len() / 2 };
+        let kept = items.len() / 2;
         let right = items.split_off(kept);
         let bound = items[kept - 1].0.clone();
         Ok(Some((bound, self.pages.add(right.len(), Page::Leaf(right))?)))
@@ -348,8 +351,9 @@ impl<'a, K: Key, S: StateValue + Clone, V: StateValue> Cursor<'a, K, S, V> {
 
         children[position].len -= sibling.len;
         children.insert(position + 1, sibling);
+        let is_full = self.capacity.is_branch_full(children.len(), Size::of(&bound).bytes);
         bounds.insert(position, bound);
-        if children.len() < self.capacity.items {
+        if !is_full {
             return Ok(None);
         }
 

@@ -105,7 +105,10 @@ impl<'a, K: Key, T: StateValue, O: ListOrder<T>, I: TailIndex<O::Rank, T>>
             self.sort_again()?;
         }
 
-        if self.head.len() > self.tail.head_capacity() {
+        // A head that has a tail gains nothing by its length, but is written with each change.
+        let is_cut = self.tail_len > 0 && self.tail.pages.spills();
+        let most = if is_cut { self.tail.kept_in_head() } else { self.tail.head_capacity() };
+        if self.head.len() > most {
             self.cut_head()?;
         }
         Ok(())

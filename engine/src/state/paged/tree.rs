@@ -1,9 +1,9 @@
 //! The table with the trees of all keys of a state.
 
-use super::cursor::{Capacity, Cursor, KeyPages};
+use super::cursor::{Cursor, KeyPages};
 use super::page::{Branch, DIRECTORY, Header, Page, PageId, missing_page};
 use super::routes::Route;
-use super::sizing::{SHORT_PART_BYTES, SHORTEST_HEAD, Sizing};
+use super::sizing::Sizing;
 use super::whole::Tails;
 use crate::checkpoint::codec::{decode_from, encode};
 use crate::checkpoint::progress::{self, Evidence, Listener};
@@ -21,9 +21,6 @@ const PAGES: &str = "$pages";
 const INDEX: &str = "$index";
 /// The same for the length of the shortest head. Versions that know no short heads refuse this state, instead of missing their tails.
 const HEADS: &str = "$heads";
-
-/// The size from which a leaf splits, however few items it has.
-const MAX_LEAF_BYTES: usize = 32 << 10;
 
 /// The limits of the engine's own operators and states.
 pub(crate) const LIMITS: Limits = if cfg!(test) { Limits::TINY } else { Limits::USUAL };
@@ -58,7 +55,7 @@ fn has_fixed_order<T>() -> bool {
 /// The numbers of items in the parts of a collection.
 #[derive(Clone, Copy)]
 pub struct Limits {
-    /// The fewest in a head with a tail, unless they are long. Stored state relies on it, so it must never be raised.
+    /// The fewest in a head with a tail, unless its table says otherwise. Stored state relies on it, so it must never be raised.
     pub head: usize,
     /// The most in a head that can't spill. Pages would only make it slower, but a snapshot encodes it in one step.
     pub head_in_memory: usize,
@@ -79,13 +76,9 @@ type PageTable<K, S, V> = BackedTable<PageId<K>, Page<S, V>>;
 pub struct Pages<K, S, V> {
     name: String,
     pub(super) limits: Limits,
-    /// The number of items that a head keeps when it is cut.
-    pub(super) kept_in_head: usize,
-    /// The lowest value that this may take.
-    least_kept: usize,
-    /// The lowest value that it has had, also in earlier runs.
-    shortest_head: usize,
     sizing: Sizing,
+    /// The fewest items to which a head was cut, also in earlier runs.
+    shortest_head: usize,
     pub(in crate::state) table: PageTable<K, S, V>,
     /// Identifies the order of `S` in this program.
     order: u64,
@@ -112,10 +105,8 @@ impl<K, S, V> Pages<K, S, V> {
         Pages {
             name: format!("{PAGES} of {state}"),
             limits,
-            kept_in_head: limits.head,
-            least_kept: SHORTEST_HEAD,
+            sizing: Sizing::new(limits),
             shortest_head: limits.head,
-            sizing: Sizing::default(),
             table: BackedTable::default(),
             order: 0,
             has_own_order: false,
@@ -149,19 +140,16 @@ impl<K, S, V> Pages<K, S, V> {
 
     /// Lets heads keep this many items, however long they are, up to the usual number.
     pub fn keep_in_heads(&mut self, items: usize) {
-        self.least_kept = items.max(SHORTEST_HEAD);
+        self.sizing.keep_at_least(items);
     }
 
     fn name_of_shortest_head(&self) -> Option<String> {
         self.name.strip_prefix(PAGES).map(|rest| format!("{HEADS}{rest}"))
     }
 
-    /// Adapts the heads to the size of the items. Only a visit does that, so that others can remember [`Pages::min_head`] until the next.
-    fn resize_heads(&mut self, has_pages: bool, state: &mut StateVisitor<'_>) -> Result {
-        if let Some(fitting) = self.sizing.take_head_limit() {
-            self.kept_in_head = fitting.max(self.least_kept).min(self.limits.head);
-            self.shortest_head = self.shortest_head.min(self.kept_in_head);
-        }
+    /// Notes how short heads may be from now on, and saves or loads that.
+    fn visit_shortest_head(&mut self, has_pages: bool, state: &mut StateVisitor<'_>) -> Result {
+        self.shortest_head = self.shortest_head.min(self.sizing.kept_in_head);
 
         let has_short_heads = has_pages && self.shortest_head < self.limits.head;
         if (state.loads() || state.starts_snapshot() && has_short_heads)
@@ -190,7 +178,7 @@ impl<K: Key, S: StateValue + Clone, V: StateValue> Pages<K, S, V> {
     /// Returns the length from which a head may have a tail.
     #[inline]
     pub fn min_head(&self) -> usize {
-        if self.is_empty() { self.kept_in_head } else { self.min_head }
+        if self.is_empty() { self.sizing.kept_in_head } else { self.min_head }
     }
 
     /// Returns `true` if pages may leave memory.
@@ -271,7 +259,9 @@ impl<K: Key, S: StateValue + Clone, V: StateValue> Pages<K, S, V> {
         }
 
         if !state.answers_query() {
-            self.resize_heads(!self.is_empty(), state)?;
+            // Only a visit changes the limits, so others may remember them until the next.
+            self.sizing.adapt(self.table.has_spilled());
+            self.visit_shortest_head(!self.is_empty(), state)?;
             return keyed(&self.name, &mut self.table, state);
         }
 
@@ -365,23 +355,27 @@ impl<K: Key, S: StateValue + Clone, V: StateValue> Tree<'_, K, S, V> {
     /// Returns the most items that the head should have.
     #[inline]
     pub(crate) fn head_capacity(&self) -> usize {
-        if self.pages.spills() { self.kept_in_head() } else { self.pages.limits.head_in_memory }
+        if self.pages.spills() {
+            self.pages.sizing.max_head
+        } else {
+            self.pages.limits.head_in_memory
+        }
     }
 
     /// Returns the number of items that a head keeps when it is cut.
     #[inline]
     pub(crate) fn kept_in_head(&self) -> usize {
-        self.pages.kept_in_head
+        self.pages.sizing.kept_in_head
     }
 
     #[inline]
     pub(super) fn has_long_items(&self) -> bool {
-        self.pages.kept_in_head < self.pages.limits.head
+        self.pages.sizing.has_long_items()
     }
 
     /// Counts a new item of the head or the tail, so that heads and leaves can suit the size of the items.
     #[inline]
-    pub(crate) fn count_new(&mut self, item: &impl Serialize) {
+    pub fn count_new(&mut self, item: &impl Serialize) {
         if self.pages.spills() {
             self.pages.sizing.count(item);
         }
@@ -389,8 +383,7 @@ impl<K: Key, S: StateValue + Clone, V: StateValue> Tree<'_, K, S, V> {
 
     #[inline(always)]
     fn root(&mut self) -> Result<Cursor<'_, K, S, V>> {
-        let leaf_bytes = if self.has_long_items() { SHORT_PART_BYTES } else { MAX_LEAF_BYTES };
-        let capacity = Capacity { items: self.pages.limits.page, leaf_bytes };
+        let capacity = self.pages.sizing.capacity();
         let (pages, trail) = self.pages.open(self.key)?;
         Cursor::at_root(pages, self.name, capacity, self.order, trail)
     }

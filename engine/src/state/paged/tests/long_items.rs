@@ -107,9 +107,9 @@ proptest! {
 }
 
 #[test]
-fn only_long_items_beyond_memory_get_short_heads() {
+fn only_heads_beyond_memory_get_short() {
     for (length, kept, is_short) in
-        [(2000, Kept::Files, true), (200, Kept::Files, false), (2000, Kept::InMemory, false)]
+        [(2000, Kept::Files, true), (5, Kept::Files, true), (2000, Kept::InMemory, false)]
     {
         let script: Vec<_> =
             (0..40).map(|at| Step::Record(at, (0, at as u8, Some(length)))).collect();
