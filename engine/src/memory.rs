@@ -22,7 +22,7 @@ pub(crate) use prefetch::{find_block, prefetch, prefetch_blocks, search_uncached
 #[doc(hidden)]
 pub use prefetch::{prefetch_ahead, prefetch_start};
 pub use segment::{SEGMENT_ALIGNMENT, Segment};
-pub use system_heap::trim_system_heap;
+pub use system_heap::{trim_allocator, trim_system_heap};
 
 /// The reason for a refused request. A refused request takes nothing from the budget.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

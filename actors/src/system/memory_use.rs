@@ -12,9 +12,14 @@ pub(crate) use share::{MemoryShare, granted_fractions};
 use super::processes::{ProcessStatus, TICKS_PER_SECOND};
 use crate::monitoring::worker_board::WorkerBoard;
 use rustix::time::{ClockId, clock_gettime};
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use tidegate_engine::checkpoint::backing_store::StateMemory;
-use tidegate_engine::memory::MemoryManager;
+use tidegate_engine::memory::{MemoryManager, trim_allocator};
+
+/// A process is trimmed again once it has grown by its memory divided by this.
+const TRIM_DIVISOR: u64 = 16;
 
 /// Returns the processor time that this process has used.
 pub fn cpu_time() -> Duration {
@@ -54,6 +59,8 @@ impl MemoryUse {
 
     /// Works like [`Self::watch_state`], but doesn't count `network` bytes of the process.
     pub(crate) fn watch_state_without(&mut self, network: u64) {
+        trim_if_short();
+
         let Some(limit) = self.spill_threshold else {
             return;
         };
@@ -101,6 +108,21 @@ impl MemoryUse {
 
         let in_process = pooled.max(resident).max(beyond);
         in_process.max(self.workers.memory()).min(1.0)
+    }
+}
+
+/// Gives free pages back once the process has half of its memory. They would count against its limit, and make state spill.
+fn trim_if_short() {
+    static TOTAL: LazyLock<Option<u64>> = LazyLock::new(total_memory);
+    /// The fewest resident bytes since the last trim.
+    static LOWEST: AtomicU64 = AtomicU64::new(0);
+
+    let Some((resident, total)) = resident_bytes().zip(*TOTAL) else { return };
+    // Pages that are in constant use would only be fetched again.
+    let has_grown = resident > LOWEST.fetch_min(resident, Relaxed) + total / TRIM_DIVISOR;
+    if resident > total / 2 && has_grown {
+        trim_allocator();
+        LOWEST.store(resident_bytes().unwrap_or(resident), Relaxed);
     }
 }
 

@@ -18,8 +18,11 @@ use tidegate_engine::metrics::{Counter, Descriptions};
 /// A store answers other clients between two batches, so each should take only milliseconds.
 const BATCH_BYTES: usize = 128 << 10;
 
-/// A commit of this size takes a second or two, and the next checkpoint waits for it.
-const MAX_HELD_BYTES: u64 = 32 << 20;
+/// A commit of this size takes about half a second, and the next checkpoint waits for it.
+const MAX_HELD_BYTES: u64 = 12 << 20;
+
+/// The copies of held rows that exist at once, on their way through a checkpoint to their commit.
+const HELD_COPIES: u64 = 5;
 
 /// The subtask in the versions of restored rows.
 const RECOVERY_SUBTASK: u32 = u32::MAX;
@@ -49,7 +52,7 @@ pub(super) fn open<T: 'static, S: Store<T>>(
         bad: BlockingBadRecords::open(&sink.on_error, ACTION, context)?,
         written: metrics.counter("rows"),
     };
-    let budget = context.buffer_budget().min(MAX_HELD_BYTES) as usize;
+    let budget = (context.buffer_budget() / HELD_COPIES).min(MAX_HELD_BYTES) as usize;
     let held = (sink.is_committed && context.checkpointed()).then(|| Held::new(budget));
     let limit = held.as_ref().map(|held| held.limit.clone());
     let sender = BatchSender { link, version, answers, held, records: PhantomData };
