@@ -8,8 +8,8 @@ from typing import NamedTuple
 from engines import PROGRAMS, SQL, files, folder
 from growth import measure
 
-# A size may take this many times the CPU time of the slower end.
-MAX_FACTOR = 2.0
+# A size may take this many times the CPU time of the slower end. A key with one row is only written, while any other is read first.
+MAX_FACTOR = 6.0
 ATTEMPTS = 2
 
 # Each stores all rows of e, and has few results. The key is k.

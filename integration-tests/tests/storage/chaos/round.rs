@@ -104,6 +104,7 @@ impl Round {
     fn damage_running(&mut self) -> &'static str {
         self.maybe_use_bucket();
         let mut process = self.start_and_hold(&[]);
+        self.note_output();
         let damage = Damage::choose(&self.job, &mut self.dice);
         damage.apply(&self.job, &mut self.dice);
 
