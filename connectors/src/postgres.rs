@@ -119,6 +119,7 @@ pub struct PostgresSink<T> {
     key: Vec<String>,
     input: Input,
     outage_timeout: Duration,
+    earlier_job_names: Vec<String>,
     /// The run of the job, once it is known.
     run: Mutex<Option<JobRun>>,
     records: PhantomData<fn(T)>,
@@ -139,6 +140,7 @@ impl<T: Serialize + DeserializeOwned> PostgresSink<T> {
             key: Vec::new(),
             input: Input::Rows,
             outage_timeout: Duration::from_secs(60),
+            earlier_job_names: Vec::new(),
             run: Mutex::default(),
             records: PhantomData,
         }
@@ -247,14 +249,23 @@ impl<T: Serialize + DeserializeOwned> PostgresSink<T> {
         }
     }
 
+    /// Lets the markers of jobs with these names count as those of this job, if it has lost its checkpoints.
+    #[doc(hidden)]
+    pub fn earlier_job_names(mut self, names: &[String]) -> Self {
+        self.earlier_job_names = names.to_vec();
+        self
+    }
+
     /// Fails if the table shows that a job without checkpoints has had some.
     fn expect_no_commits(&self, context: &LockContext<'_>) -> Result {
         // Lives until the end, because dropping it stops the work.
         let (_open, closed) = bounded(0);
         let mut connection = Connection::new(self.server()?, self.outage_timeout, closed);
-        let (job, uid, table) = (context.job(), context.uid(), &self.table);
+        let jobs = self.earlier_job_names.iter().map(String::as_str).chain([context.job()]);
+        let sinks = jobs.map(|job| recovery::sink_name(job, &context.uid())).collect();
+        let table = &self.table;
 
-        if on_thread(move || lost_checkpoints::has_committed(&mut connection, job, &uid, table))? {
+        if on_thread(move || lost_checkpoints::has_committed(&mut connection, sinks, table))? {
             return Err(no_checkpoint(context, &format!("rows of the table '{table}'")));
         }
         Ok(())
@@ -364,6 +375,11 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Sink<T> for PostgresSink<
             {
                 return Err(lost);
             }
+            lost_checkpoints::add_table(
+                &mut restored.connection,
+                &mut restored.begun.attempt,
+                &self.table,
+            )?;
             restored.find_rules(self.input)?;
             restored.look_for_rows()?;
             restored.commit_restored(epochs)

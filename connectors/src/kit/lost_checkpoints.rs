@@ -8,7 +8,7 @@ pub(crate) fn no_checkpoint(context: &LockContext<'_>, output: &str) -> Error {
     let checkpoints = context.run().checkpoints.as_deref().unwrap_or_default();
     Error::user(format_args!(
         "could not resume: {checkpoints} has no checkpoint, but an earlier run has committed output, such as {output}; bring \
-         its checkpoints back, or start once without --restore to write all output again"
+         its checkpoints back, or begin again without --restore"
     ))
 }
 

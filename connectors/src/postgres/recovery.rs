@@ -13,7 +13,7 @@ use tidegate_engine::sink::{JobRun, RecoveryContext};
 /// The identity of an attempt, in the markers of its commits.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Attempt {
-    /// Random, because the transactions of another attempt may have the same names.
+    /// Random, because the transactions of another attempt may have the same names. It ends with the number of its table.
     pub(super) id: String,
     /// The sink of this job, the same in all its runs.
     pub(super) sink: String,

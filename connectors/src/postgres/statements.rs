@@ -39,9 +39,12 @@ const OVERRIDING: &str = " OVERRIDING SYSTEM VALUE";
 /// Tells if a sink with this name has committed before, in any job.
 pub(super) const HAS_MARKERS: &str = "SELECT EXISTS (SELECT FROM tidegate_commits WHERE split_part(sink, ' of ', 1) = split_part($1, ' of ', 1))";
 
-/// Does the same for the runs that took checkpoints.
-pub(super) const HAS_CHECKPOINTED_MARKERS: &str =
-    "SELECT EXISTS (SELECT FROM tidegate_commits WHERE starts_with(sink, $1 || ' of '))";
+/// Returns the end of the ids of attempts that write a table.
+pub(super) const TABLE_SUFFIX: &str = "SELECT coalesce('-' || to_regclass($1)::oid, '')";
+
+/// Tells if one of several sinks has committed to a table, in a job that took checkpoints.
+pub(super) const HAS_CHECKPOINTED_MARKERS: &str = "SELECT EXISTS (SELECT FROM tidegate_commits, unnest($2) AS names(name) \
+    WHERE attempt LIKE '%-' || to_regclass($1)::oid AND starts_with(sink, name || ' of '))";
 
 /// Tells if a subtask of an attempt has committed a later transaction than this one.
 pub(super) const HAS_LATER_MARKER: &str = "SELECT EXISTS (SELECT FROM tidegate_commits WHERE attempt = $1 AND subtask = $2 AND transaction > $3)";

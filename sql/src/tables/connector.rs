@@ -147,6 +147,8 @@ pub struct Writing<'a> {
     pub has_changes: bool,
     /// Files get a folder for each partition.
     pub has_folders: bool,
+    /// The names that the job may have had with its statements in another order.
+    pub job_names: &'a [String],
     pub on_error: OnError,
 }
 

@@ -216,13 +216,17 @@ impl TableConnector for Postgres {
         ))
     }
 
-    fn write(&self, Writing { table, rows, skipped, .. }: Writing<'_>) -> PlanResult<SinkHandle> {
+    fn write(
+        &self,
+        Writing { table, rows, skipped, job_names, .. }: Writing<'_>,
+    ) -> PlanResult<SinkHandle> {
         let layout = table.written_layout(&table.physical(), skipped, &Rules::default());
         let key = table.key.iter().map(|column| table.columns[*column].name());
         let sink = PostgresSink::<TableRow>::table(&self.table)
             .url(&self.url)
             .columns(layout.names.iter().copied())
-            .upsert_on(key);
+            .upsert_on(key)
+            .earlier_job_names(job_names);
         let sink = self.outage_timeout.into_iter().fold(sink, PostgresSink::outage_timeout);
 
         Ok(if table.key.is_empty() {

@@ -76,6 +76,16 @@ fn a_job_that_should_resume_does_not_write_its_rows_again() {
     );
     assert_eq!(count(), committed);
 
+    // The markers are not those of another table.
+    let other = schema.table("other", "n bigint, text text");
+    schema.execute(&format!("INSERT INTO {other} VALUES (-1, '')"));
+    let job =
+        start(&schema, &other, &folder.path().join("other"), Restore::Latest).expect("it is new");
+    until("a commit", || schema.rows(&format!("SELECT FROM {other}")).len() > 1);
+    job.cancel();
+    job.wait().expect_err("it was cancelled");
+    fs::remove_dir_all(folder.path()).expect("it exists");
+
     // With an empty table, nothing would come twice.
     schema.execute(&format!("TRUNCATE {table}"));
     run_until_commits(Restore::Latest);
