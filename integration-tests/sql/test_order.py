@@ -14,6 +14,7 @@ STATEMENTS = {
     "w": f"SELECT k, sum(v) {WINDOWS}",
     "x": f"SELECT k, sum(v * 1000) {WINDOWS}",
     "new": "SELECT k, sum(v) FROM other GROUP BY k",
+    "p": "SELECT k, v FROM other",
 }
 
 
@@ -22,7 +23,7 @@ class Job:
 
     def __init__(self) -> None:
         self.state = folder()
-        self.outputs = {name: folder() for name in STATEMENTS}
+        self.outputs = {name: folder() for name in STATEMENTS if name != "p"}
         rows = files(saved("".join(f"{number % 3},{number}\n" for number in range(ROWS)), "rows.csv"), "csv")
         columns = "(k BIGINT, v BIGINT, t AS TO_TIMESTAMP_LTZ(v, 3), WATERMARK FOR t AS t)"
         self.tables = f"CREATE TABLE e {columns} {rows} CREATE TABLE other {columns} {rows}"
@@ -65,14 +66,14 @@ class Order(unittest.TestCase):
         self.assert_exact(job, "new b a x w", "--workers=1")
         self.assertEqual(job.folders(), {"a"})
 
-    def test_a_job_that_loses_its_first_statement_asks_and_then_keeps_its_name(self) -> None:
+    def test_a_job_that_loses_its_first_statement_asks_for_its_name(self) -> None:
         job = Job()
         job.kill_after_commits("a b")
         refused = attempt(job.script("b"), *job.options)
         self.assertIn("add SET 'pipeline.name' = 'a' to continue that job, or SET 'pipeline.name' = 'b' to start", refused.stderr)
 
-        job.kill_after_commits("b", "--allow-non-restored-state")
-        self.assert_exact(job, "b")
+        run(job.script("b", "SET 'pipeline.name' = 'a';"), *job.options, "--allow-non-restored-state")
+        self.assertEqual(applied(job.outputs["b"]), expected("b"))
         self.assertEqual(job.folders(), {"a"})
 
     def test_other_scripts_share_the_folder(self) -> None:
@@ -81,7 +82,7 @@ class Order(unittest.TestCase):
         self.assert_exact(job, "new")
 
         # This could be the first script, with its target under a new name.
-        self.assertIn("reads the same tables for other targets", attempt(job.script("b"), *job.options).stderr)
+        self.assertIn("uses the same tables", attempt(job.script("b"), *job.options).stderr)
         run(job.script("b", "SET 'pipeline.name' = 'b';"), *job.options)
         self.assert_exact(job, "b")
         self.assert_exact(job, "a")
@@ -97,6 +98,35 @@ class Order(unittest.TestCase):
 
         self.assert_exact(job, "w x", "--restore=latest")
         self.assertEqual(checkpoints_of(job.state / "w"), stale)
+
+    def test_targets_without_state_count_too(self) -> None:
+        job = Job()
+        job.tables += "CREATE TABLE p (k BIGINT, v BIGINT) WITH ('connector' = 'blackhole');"
+        job.kill_after_commits("a p")
+        self.assertIn("add SET 'pipeline.name' = 'a' to continue", attempt(job.script("p"), *job.options).stderr)
+
+        # The folder of the first target is the newer one now.
+        job.options.remove("--restore=latest")
+        job.kill_after_commits("p a", f"--restore={max(job.state.glob('a/chk-*/_metadata'), key=number_of).parent}")
+        stale = checkpoints_of(job.state / "a")
+        self.assertNotIn("warning", attempt(job.script("p a"), *job.options, "--restore=latest").stderr)
+        self.assertEqual((checkpoints_of(job.state / "a"), applied(job.outputs["a"])), (stale, expected("a")))
+
+    def test_a_job_that_shares_only_a_source_warns(self) -> None:
+        job = Job()
+        job.kill_after_commits("a")
+        self.assertIn("if it is an edit of 'a'", attempt(job.script("b new"), *job.options).stderr)
+
+    def test_the_damage_of_another_job_stops_no_job_with_checkpoints(self) -> None:
+        job = Job()
+        job.kill_after_commits("a b")
+        (job.state / "b/chk-1").mkdir(parents=True)
+        (job.state / "b/chk-1/_metadata").write_text("?")
+        self.assert_exact(job, "a b")
+
+
+def number_of(metadata: Path) -> int:
+    return int(metadata.parent.name.removeprefix("chk-"))
 
 
 def checkpoints_of(job: Path) -> list[Path]:

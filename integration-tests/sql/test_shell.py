@@ -79,3 +79,19 @@ class Shell(unittest.TestCase):
 
         wait_until(lambda: all(newest_checkpoint(state / name) > 5 for name in ("a", "a-2", "b")))
         self.type("SHOW JOBS;\r", "1 into a is running", "2 into a is running", "3 into b is running")
+
+    def test_a_job_that_has_resumed_under_another_name_keeps_running(self) -> None:
+        state = folder()
+        options = [f"--checkpoint-dir={state}", "--checkpoint-interval=50", "--restore=latest"]
+        tables = ENDLESS + "".join(f"CREATE TABLE {name} (n INT) WITH ('connector' = 'blackhole');" for name in "ab")
+        inserts = {name: f"INSERT INTO {name} SELECT * FROM e;" for name in "ab"}
+
+        self.start(*options)
+        self.paste(f"{tables} BEGIN STATEMENT SET; {inserts['b']} {inserts['a']} END;", "job 1 runs in the background", "sql> ")
+        wait_until(lambda: newest_checkpoint(state / "b") > 2)
+        self.type("STOP JOB 1;\r", "sql> ")
+        self.paste(f"BEGIN STATEMENT SET; {inserts['a']} {inserts['b']} END; {inserts['b']}", "job 3 runs in the background", "sql> ")
+
+        before = newest_checkpoint(state / "b")
+        wait_until(lambda: newest_checkpoint(state / "b-2") > 5 and newest_checkpoint(state / "b") > before + 5)
+        self.type("SHOW JOBS;\r", "2 into a is running", "3 into b is running")

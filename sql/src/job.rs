@@ -20,6 +20,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidegate::graph::Identity;
 use tidegate::operator::Either;
+use tidegate::operator::StateParameters;
 use tidegate::prelude::*;
 use tidegate::window::Windowed;
 use tidegate_connectors::dead_letters::{RejectedRow, RejectedRows};
@@ -82,8 +83,13 @@ impl<'a> Builder<'a> {
             unused(&[]).sink(&format!("unused {name}"), BlackHole);
         }
 
+        let mut job_names: Vec<_> =
+            plan.inserts.iter().map(|(table, _)| table.name.clone()).collect();
+        if self.settings.options.get("pipeline.name").is_some() {
+            job_names.clear();
+        }
         for (table, answer) in plan.inserts {
-            self.insert(&table, answer, plan.has_partition_folders)?;
+            self.insert(&table, answer, plan.has_partition_folders, &job_names)?;
         }
         Ok(plan.select)
     }
@@ -126,7 +132,13 @@ impl<'a> Builder<'a> {
         Ok(forks)
     }
 
-    fn insert(&mut self, table: &Table, answer: Answer, has_folders: bool) -> Result {
+    fn insert(
+        &mut self,
+        table: &Table,
+        answer: Answer,
+        has_folders: bool,
+        job_names: &[String],
+    ) -> Result {
         let keys = answer.flow.calc.keys;
         let has_changes = answer.changes;
         let rows = self.answer(answer);
@@ -138,10 +150,14 @@ impl<'a> Builder<'a> {
             skipped: keys,
             has_changes,
             has_folders,
+            job_names,
             on_error: self.settings.on_error(),
         }
         .start()?;
-        sink.name(&name).uid(&format!("{}{name}", self.prefix));
+
+        // With this, checkpoints also show the targets that have no state, so an edited script can tell its job from others.
+        let target = StateParameters::default().changeable("target", &table.name, |_| true);
+        sink.with_parameters(target).name(&name).uid(&format!("{}{name}", self.prefix));
         Ok(())
     }
 

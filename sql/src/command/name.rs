@@ -1,13 +1,14 @@
 //! The name of a script's job, under which its checkpoints lie.
 //!
 //! Without `pipeline.name`, a new job is named after its first target. An edit may put another target first, so a job that resumes
-//! looks for the checkpoints that have its tables, and keeps their name.
+//! also looks under the names of its other targets, and keeps the one that it finds.
 
 use crate::plan::{Plan, sink_uid, source_uid};
 use crate::script::Script;
 use std::collections::BTreeSet;
 use tidegate::SavedJobs;
 use tidegate::engine::checkpoint::CheckpointMetadata;
+use tidegate::eprintln;
 use tidegate::prelude::*;
 
 const SETTING: &str = "pipeline.name";
@@ -36,16 +37,30 @@ pub(super) struct Search<'a> {
     pub has_neighbours: bool,
 }
 
-/// The likeness of a saved job and the script. The greatest one is continued.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+/// The likeness of a saved job and the script.
 struct Likeness {
+    name: String,
+    saved_at: Timestamp,
     shared_targets: usize,
     /// `true` if the script has all targets of the job.
     keeps_targets: bool,
-    saved_at: Timestamp,
-    name: String,
     shares_source: bool,
     has_same_sources: bool,
+}
+
+impl Likeness {
+    fn shares_source_and_target(&self) -> bool {
+        self.shares_source && self.shared_targets > 0
+    }
+}
+
+fn newest<'a>(jobs: impl IntoIterator<Item = &'a Likeness>) -> Option<&'a Likeness> {
+    jobs.into_iter().max_by_key(|job| job.saved_at)
+}
+
+/// Returns the statement that gives a job this name.
+fn naming(name: &str) -> String {
+    format!("SET '{SETTING}' = '{}'", name.replace('\'', "''"))
 }
 
 impl<'a> Search<'a> {
@@ -61,50 +76,79 @@ impl<'a> Search<'a> {
         })
     }
 
-    /// Returns the name of the job to continue, or `None` for that of a new job.
+    /// Returns the name of the job to continue, if that isn't the first target.
     pub fn run(&self) -> Result<Option<String>> {
         // The job itself reports damage in its own folder.
-        let Ok(own) = self.compare(&self.targets[..1]) else { return Ok(None) };
-        let mut others = self.compare(&self.targets[1..])?;
+        let Ok(own) = self.compare(&self.targets[0]) else { return Ok(None) };
 
-        // Only a job that has lost its first target has another name, and the folder may have many jobs.
-        if own.is_empty() && !others.iter().any(|job| self.continues(job)) {
-            others = self.compare(&self.saved.names().map_err(Error::user)?)?;
+        let others = self.targets[1..].iter().filter_map(|name| self.compare(name).transpose());
+        if let Some(own) = own {
+            return Ok(self.find_successor(&own, &others.flatten().collect::<Vec<_>>()));
         }
 
-        let continued = own.iter().chain(others.iter().filter(|job| self.continues(job))).max();
-        match (continued, others.iter().filter(|job| self.may_continue(job)).max()) {
-            (Some(job), _) => Ok(Some(job.name.clone())),
-            (None, Some(job)) => Err(self.doubt(job)),
-            (None, None) => Ok(None),
+        let others: Vec<_> = others.collect::<Result<_>>()?;
+        match newest(others.iter().filter(|job| self.continues(job))) {
+            Some(job) => Ok(Some(job.name.clone())),
+            None => self.check_is_new().map(|()| None),
         }
     }
 
     fn continues(&self, job: &Likeness) -> bool {
-        job.shares_source && job.shared_targets > 0 && (job.keeps_targets || self.may_drop)
+        job.shares_source_and_target() && (job.keeps_targets || self.may_drop)
     }
 
-    /// Returns `true` for a job that is either an earlier form of the script, or another one that may still be running.
-    fn may_continue(&self, job: &Likeness) -> bool {
-        job.shares_source && job.shared_targets > 0 || job.has_same_sources && !self.has_neighbours
-    }
-
-    fn doubt(&self, job: &Likeness) -> Error {
-        let quoted = |name: &str| name.replace('\'', "''");
-        let (new, old) = (quoted(&self.targets[0]), quoted(&job.name));
-        Error::user(format_args!(
-            "could not resume: the job '{new}' has no checkpoint, but '{old}' has, and reads the same tables for other targets; \
-             add SET '{SETTING}' = '{old}' to continue that job, or SET '{SETTING}' = '{new}' to start a new one"
-        ))
-    }
-
-    fn compare<'b>(&self, names: impl IntoIterator<Item = &'b String>) -> Result<Vec<Likeness>> {
-        let mut jobs = Vec::new();
-        for name in names {
-            let newest = self.saved.newest(name).map_err(Error::user)?;
-            jobs.extend(newest.map(|metadata| self.likeness(name, &metadata)));
+    /// Returns the job that has replaced the one with the usual name, as after a start in another order without `--restore latest`.
+    fn find_successor(&self, own: &Likeness, others: &[Likeness]) -> Option<String> {
+        let is_later = |job: &&Likeness| job.saved_at > own.saved_at && self.continues(job);
+        let later = newest(others.iter().filter(is_later))?;
+        if later.shared_targets >= own.shared_targets {
+            return Some(later.name.clone());
         }
-        Ok(jobs)
+
+        // It may be another script, which still runs.
+        eprintln!(
+            "warning: resumes the job '{}', although '{}' has a newer checkpoint with some of its tables; add {} to continue that one",
+            own.name,
+            later.name,
+            naming(&later.name)
+        );
+        None
+    }
+
+    /// Fails if a job in the folder may be an earlier form of the script. It may as well be another one that still runs, so only the
+    /// user can tell.
+    fn check_is_new(&self) -> Result {
+        let names = self.saved.names().map_err(Error::user)?;
+        let jobs: Vec<_> = names.iter().filter_map(|name| self.compare(name).ok()?).collect();
+        let new = &self.targets[0];
+
+        let is_alike = |job: &&Likeness| {
+            job.shares_source_and_target() || job.has_same_sources && !self.has_neighbours
+        };
+        if let Some(Likeness { name: old, .. }) = newest(jobs.iter().filter(is_alike)) {
+            return Err(Error::user(format_args!(
+                "could not resume: the job '{new}' has no checkpoint, but '{old}' has, and uses the same tables; add {} to \
+                 continue that job, or {} to start a new one",
+                naming(old),
+                naming(new)
+            )));
+        }
+
+        let sharing = jobs.iter().filter(|job| job.shares_source && !self.has_neighbours);
+        if let Some(Likeness { name: old, .. }) = newest(sharing) {
+            eprintln!(
+                "warning: the job '{new}' has no checkpoint, and starts from the beginning; if it is an edit of '{old}', which reads \
+                 one of its tables, add {}",
+                naming(old)
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns `None` if the job with this name has no checkpoint.
+    fn compare(&self, name: &str) -> Result<Option<Likeness>> {
+        let newest = self.saved.newest(name).map_err(Error::user)?;
+        Ok(newest.map(|metadata| self.likeness(name, &metadata)))
     }
 
     fn likeness(&self, name: &str, metadata: &CheckpointMetadata) -> Likeness {
@@ -113,7 +157,7 @@ impl<'a> Search<'a> {
         let uids: BTreeSet<_> = operators.map(|saved| &saved.uid).chain(with_parameters).collect();
         let all_like = |start: String| uids.iter().filter(move |uid| uid.starts_with(&start));
 
-        // A sink may have nothing to save. The uids of a statement's steps begin with its target.
+        // Checkpoints of version 0.1 lack the sinks that have nothing to save. The uids of a statement's steps begin with its target.
         let is_shared = |target: &&String| {
             *target == name
                 || uids.contains(&sink_uid(target))

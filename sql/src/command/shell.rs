@@ -143,10 +143,13 @@ impl Shell {
         let running: Vec<&Job> = (self.jobs.iter_mut())
             .filter_map(|job| matches!(job.process.try_wait(), Ok(None)).then_some(&*job))
             .collect();
-        let is_taken = |name: &str| running.iter().any(|job| job.name == name);
-        let shares_target =
-            running.iter().flat_map(|job| &job.targets).any(|one| targets.contains(one));
-        if !shares_target && !is_taken(usual) {
+        // A job that has resumed may have the name of any of its targets.
+        let is_taken = |name: &str| {
+            running
+                .iter()
+                .any(|job| job.name == name || job.targets.iter().any(|target| target == name))
+        };
+        if !is_taken(usual) && !targets.iter().any(|target| is_taken(target)) {
             return None;
         }
 
