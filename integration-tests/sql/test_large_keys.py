@@ -179,6 +179,7 @@ class LargeKeys(unittest.TestCase):
         self.assertNotIn("$heads", state("list", savepoint))
 
         other = {"key": {"Int": 7}, "value": {"due": None, "content": [[], []]}}
+        self.assertNotIn(b"$heads", (imported(savepoint, JOINED, other) / "_metadata").read_bytes())
         changed = imported(savepoint, JOINED, other, "--merge")
         run_until(script("c,0,1,1000\n", joined), ["x, 399, 0]"], f"--restore={changed}", "--state-backend=memory")
 

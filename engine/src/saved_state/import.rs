@@ -160,7 +160,9 @@ impl Import<'_> {
             copy.barrier.kind = kind;
 
             for (operator, copied) in subtask.operators.iter().zip(&mut copy.operators) {
-                copied.states.retain(|state| !job.is_derived(state));
+                copied
+                    .states
+                    .retain(|state| !job.is_derived(state) && !self.outdates(operator, state));
                 for state in &mut copied.states {
                     let entry_type =
                         types.get(&(operator.uid.as_str(), state.name.as_str())).cloned().flatten();
@@ -191,6 +193,14 @@ impl Import<'_> {
         metadata.name_shared();
         copy_shared(job, &metadata, storage, folder)?;
         Ok(metadata)
+    }
+
+    /// Returns `true` for a note about the pages of the imported state, if the import drops all of them.
+    fn outdates(&self, operator: &OperatorSnapshot, state: &StateSnapshot) -> bool {
+        self.mode == ImportMode::Replace
+            && operator.uid == self.state.uid
+            && state.kind != StateKind::Keyed
+            && owner_of(&state.name) == Some(self.state.name)
     }
 
     /// Returns the new entries of one subtask.

@@ -158,6 +158,8 @@ const STATE_BACKEND: Layers = Layers {
         "jobs",
         "resources",
         "local_copies",
+        "manifest",
+        "integrity",
         "options",
         "database",
         "batch",

@@ -4,7 +4,6 @@
 //! it wrote the file. Damage fails the job, which then restarts from the intact files of its last checkpoint.
 
 use super::error::failed;
-use super::export::TABLE_FILE;
 use super::manifest::{TableChecksums, table_checksums};
 use crc32c::Crc32cWriter;
 use std::collections::HashMap;
@@ -17,7 +16,7 @@ use tidegate_engine::error::{Error, Result};
 
 const CHUNK_BYTES: usize = 256 << 10;
 
-const DAMAGE: &str = "it has changed since it was written; check the disk of --state-dir";
+const DAMAGE: &str = "it has changed since it was written";
 
 /// The knowledge about the files of one database.
 #[derive(Default)]
@@ -52,7 +51,7 @@ impl Integrity {
         written: &TableChecksums,
     ) -> Result<(), String> {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        let number = name.strip_suffix(TABLE_FILE).and_then(|number| number.parse().ok());
+        let number = path.file_stem().and_then(|number| number.to_str()?.parse().ok());
         let fetched = self.fetched.get().and_then(|fetched| fetched.get(&*name));
 
         let is_intact = match (fetched, number.and_then(|number| written.get(&number))) {
@@ -65,7 +64,8 @@ impl Integrity {
 
     /// Makes the store fail, and returns the reason.
     fn report(&self, path: &Path) -> String {
-        self.damage.get_or_init(|| failed("save the file", path, DAMAGE));
+        let reason = format_args!("{DAMAGE}; check the disk of --state-dir");
+        self.damage.get_or_init(|| failed("save the file", path, reason));
         DAMAGE.to_owned()
     }
 }

@@ -19,7 +19,7 @@ use std::any::type_name;
 /// The beginnings of the names of such tables. They end with " of " and the name of the state with the heads.
 const PAGES: &str = "$pages";
 const INDEX: &str = "$index";
-/// The same for the length of the shortest head. Versions that know no short heads refuse this state, instead of missing their tails.
+/// The beginning for the length of the shortest head. Versions that know no short heads refuse this state, instead of missing their tails.
 const HEADS: &str = "$heads";
 
 /// The limits of the engine's own operators and states.
