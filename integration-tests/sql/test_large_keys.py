@@ -175,11 +175,11 @@ class LargeKeys(unittest.TestCase):
         rows = "".join(f"{key:x<1500},{value},0,1000\n" for value in range(400) for key in "ab")
         joined = "SELECT l.k, l.v, r.v FROM e l JOIN e r ON l.w = r.v WHERE r.w = 1"
         savepoint = run_until(script(rows + "last,0,0,1000\n", joined), ["[last, 0, 0]"], *LITTLE_MEMORY)
-        self.assertIn(b"$heads of entries", (Path(savepoint) / "_metadata").read_bytes())
+        self.assertIn(b'"name":"$heads of entries', (Path(savepoint) / "_metadata").read_bytes())
         self.assertNotIn("$heads", state("list", savepoint))
 
         other = {"key": {"Int": 7}, "value": {"due": None, "content": [[], []]}}
-        self.assertNotIn(b"$heads", (imported(savepoint, JOINED, other) / "_metadata").read_bytes())
+        self.assertNotIn(b'"name":"$heads', (imported(savepoint, JOINED, other) / "_metadata").read_bytes())
         changed = imported(savepoint, JOINED, other, "--merge")
         run_until(script("c,0,1,1000\n", joined), ["x, 399, 0]"], f"--restore={changed}", "--state-backend=memory")
 
