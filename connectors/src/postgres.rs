@@ -322,8 +322,8 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Sink<T> for PostgresSink<
     }
 
     fn lock(&self, context: &LockContext<'_>) -> Result<Option<OutputLock>> {
-        // A mirror repairs a table that it owns.
-        if context.misses_checkpoint() && self.input != (Input::Changes { is_owned: true }) {
+        // Changes replace their rows, and a mirror has its own rules for a copy that isn't empty.
+        if context.misses_checkpoint() && self.input == Input::Rows {
             self.expect_no_commits(context)?;
         }
 
