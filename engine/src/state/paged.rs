@@ -6,7 +6,7 @@
 //! A head is never shorter than [`Limits::head`] while it has a tail. So a small key costs no further lookup, and its entry needs
 //! no link. A head may be longer, as after a restore from a version without pages; it is cut when it is next used.
 //! There are two exceptions. After a restore by another build, some of its items may be equal; it is filled when it is next used.
-//! And a table that can spill may have [shorter heads](sizing), whose least length it saves beside its pages.
+//! And a table that can spill may have shorter heads, whose least length it saves beside its pages.
 
 mod cursor;
 mod hashed;
