@@ -59,6 +59,8 @@ const MIN_WAIT: Duration = Duration::from_millis(1);
 #[derive(Clone, Copy, Debug)]
 enum Full {
     Slice,
+    /// The source had less than half of a slice. That says nothing about the cost of a longer one.
+    PartOfSlice,
     Batches,
 }
 
@@ -171,8 +173,9 @@ impl Subtask {
     pub fn fit_step(&mut self, took: Duration, limit: Duration) {
         let (size, most) = match self.full.take() {
             Some(Full::Slice) => (&mut self.slice, self.longest_slice),
+            Some(Full::PartOfSlice) if took > limit => (&mut self.slice, self.longest_slice),
             Some(Full::Batches) => (&mut self.batches, MOST_BATCHES),
-            None => return,
+            Some(Full::PartOfSlice) | None => return,
         };
         if limit.is_zero() {
             return;
@@ -264,6 +267,7 @@ impl Subtask {
 
         let slice = self.slice.min(self.allowance.unwrap_or(usize::MAX));
         match self.head.poll(slice)? {
+            Poll::Read(records) if records < self.slice / 2 => self.full = Some(Full::PartOfSlice),
             Poll::Read(_) => self.full = Some(Full::Slice),
             Poll::End => self.reading = false,
             Poll::Wait(pause) => {
@@ -445,3 +449,6 @@ impl Subtask {
         self.head.position()
     }
 }
+
+#[cfg(test)]
+mod tests;

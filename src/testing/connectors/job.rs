@@ -24,9 +24,6 @@ pub(super) const REPORT_MARK: &str = "report of the job: ";
 pub(super) const CHECKPOINT_INTERVAL: Duration = Duration::from_millis(30);
 const REPORT_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The most large rows that a source reads at once. After a quiet start, its first read would have 64 MB, which no sink can refuse.
-const FLOOD_SLICE: usize = 1024;
-
 type Partners = DataStream<(i64, Option<Sample>)>;
 
 /// The functions of a fixture that add its connector to a job.
@@ -124,9 +121,6 @@ impl Order {
         let mut env = StreamEnv::with_parallelism(self.parallelism);
         env.settings_mut().checkpoints = Some(CheckpointSettings::every(self.checkpoint_interval));
         env.run_settings_mut().checkpointing = Some(checkpointing);
-        if self.input.kind == Kind::Large {
-            env.settings_mut().slice = FLOOD_SLICE;
-        }
         env
     }
 
