@@ -322,8 +322,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Sink<T> for PostgresSink<
     }
 
     fn lock(&self, context: &LockContext<'_>) -> Result<Option<OutputLock>> {
-        // Changes replace their rows, and a mirror has its own rules for a copy that isn't empty.
-        if context.misses_checkpoint() && self.input == Input::Rows {
+        if context.misses_checkpoint() {
             self.expect_no_commits(context)?;
         }
 

@@ -213,9 +213,13 @@ impl Copies {
     }
 
     pub(crate) fn has_mirror(&self) -> bool {
-        self.roles.iter().any(|(sink, role)| {
-            self.is_fed(*sink) && matches!(role, Role::Writes(describe) if describe(&[]).is_some())
-        })
+        self.roles.keys().any(|operator| self.is_mirror(*operator))
+    }
+
+    pub(crate) fn is_mirror(&self, operator: OperatorId) -> bool {
+        let role = self.roles.get(&operator);
+        self.is_fed(operator)
+            && matches!(role, Some(Role::Writes(describe)) if describe(&[]).is_some())
     }
 
     /// Returns the receivers of a source. `begun` has the results of the sinks' recoveries.

@@ -76,6 +76,19 @@ def postgres(connector: str, table: str) -> str:
 
 
 class Changes(WithTables):
+    def test_totals_do_not_begin_again_without_their_checkpoints_in_any_order(self) -> None:
+        first, second = self.database(PAIRS), self.database(PAIRS)
+        tables = f"""{self.topic("s", "k BIGINT, v BIGINT", PLAIN)}
+            CREATE TABLE a ({PAIRS}) {postgres("jdbc", first)} CREATE TABLE b ({PAIRS}) {postgres("jdbc", second)}"""
+        inserts = [f"INSERT INTO {name} SELECT k, sum(v) FROM s GROUP BY k;" for name in "ab"]
+        self.upsert("s", (1, 7), (1, 8))
+        with self.running(tables + "".join(inserts)):
+            wait_until(lambda: query(f"TABLE {first} UNION ALL TABLE {second}") == ["1|15", "1|15"])
+
+        for ordered in (inserts, inserts[::-1]):
+            with self.running(tables + "".join(ordered), "--restore=latest") as job:
+                self.wait_for_line(job, "has no checkpoint, but an earlier run has committed output")
+
     def test_changing_rows_leave_their_windows_and_their_pairs(self) -> None:
         columns = "k BIGINT PRIMARY KEY, v BIGINT, t TIMESTAMP(3), WATERMARK FOR t AS t"
         tables = "SET 'table.exec.source.idle-timeout' = '1 s';" + self.topic("o", columns, UPSERTS) + self.topic("r", columns, UPSERTS)
