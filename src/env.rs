@@ -557,7 +557,8 @@ fn result_without_run(job: &str, savepoint: Option<String>) -> JobResult {
 }
 
 /// Returns the job's name: that of [`JOB_NAME_VARIABLE`], or the one in the program.
-fn job_name(name: &str) -> String {
+#[doc(hidden)]
+pub fn job_name(name: &str) -> String {
     chosen_name().unwrap_or_else(|| name.to_owned())
 }
 

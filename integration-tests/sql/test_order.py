@@ -81,12 +81,24 @@ class Order(unittest.TestCase):
         job.kill_after_commits("a")
         self.assert_exact(job, "new")
 
-        # This could be the first script, with its target under a new name.
-        self.assertIn("uses the same tables", attempt(job.script("b"), *job.options).stderr)
-        run(job.script("b", "SET 'pipeline.name' = 'b';"), *job.options)
         self.assert_exact(job, "b")
         self.assert_exact(job, "a")
         self.assertEqual(job.folders(), {"a", "b", "new"})
+
+    def test_a_target_under_a_new_name_asks_for_the_name_of_its_job(self) -> None:
+        job = Job()
+        job.kill_after_commits("a")
+        renamed = job.script("a").replace("`a`", "`totals`")
+        self.assertIn("the job 'totals' has no checkpoint, but 'a' has", attempt(renamed, *job.options).stderr)
+
+    def test_a_namesake_of_a_target_elsewhere_continues_no_job(self) -> None:
+        job = Job()
+        job.kill_after_commits("a")
+        elsewhere = folder()
+        run(job.script("b a").replace(str(job.outputs["a"]), str(elsewhere)), *job.options)
+        self.assertEqual(applied(elsewhere), expected("a"))
+        self.assert_exact(job, "a")
+        self.assertEqual(job.folders(), {"a", "b"})
 
     def test_the_newer_of_two_folders_with_the_same_targets_counts(self) -> None:
         """An earlier version has started such a script from nothing."""

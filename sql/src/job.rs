@@ -9,7 +9,7 @@ use crate::operators::lookup::Lookup;
 use crate::operators::rejects::Rejects;
 use crate::operators::stateful::{Logic, Stateful};
 use crate::operators::windows::{IntoWindows, Shape, Window};
-use crate::plan::{Answer, Flow, Node, Plan, Scan, sink_uid, source_uid};
+use crate::plan::{Answer, Flow, Node, Plan, Scan, TARGET_PARAMETER, sink_uid, source_uid};
 use crate::row::{RowChange, Value, text, types};
 use crate::script::Script;
 use crate::settings::Settings;
@@ -19,8 +19,7 @@ use crate::tables::{Rows, Table, Writing, watermarks};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidegate::graph::Identity;
-use tidegate::operator::Either;
-use tidegate::operator::StateParameters;
+use tidegate::operator::{Either, StateParameters};
 use tidegate::prelude::*;
 use tidegate::window::Windowed;
 use tidegate_connectors::dead_letters::{RejectedRow, RejectedRows};
@@ -73,6 +72,10 @@ impl<'a> Builder<'a> {
         plan: Plan,
         mut streams: BTreeMap<String, ProgramTable>,
     ) -> Result<Option<Answer>> {
+        // Without a name of its own, the job may have had that of any target.
+        let job_names =
+            if self.settings.job_name().is_some() { Vec::new() } else { plan.targets() };
+
         self.explanation = Some(shown::explanation::explain(&plan, &self.prefix));
         for scan in plan.scans {
             let stream = streams.remove(&scan.table.name);
@@ -83,11 +86,6 @@ impl<'a> Builder<'a> {
             unused(&[]).sink(&format!("unused {name}"), BlackHole);
         }
 
-        let mut job_names: Vec<_> =
-            plan.inserts.iter().map(|(table, _)| table.name.clone()).collect();
-        if self.settings.options.get("pipeline.name").is_some() {
-            job_names.clear();
-        }
         for (table, answer) in plan.inserts {
             self.insert(&table, answer, plan.has_partition_folders, &job_names)?;
         }
@@ -156,7 +154,8 @@ impl<'a> Builder<'a> {
         .start()?;
 
         // With this, checkpoints also show the targets that have no state, so an edited script can tell its job from others.
-        let target = StateParameters::default().changeable("target", &table.name, |_| true);
+        let target =
+            StateParameters::default().changeable(TARGET_PARAMETER, table.fingerprint(), |_| true);
         sink.with_parameters(target).name(&name).uid(&format!("{}{name}", self.prefix));
         Ok(())
     }

@@ -114,6 +114,11 @@ impl Plan {
         self.inserts.is_empty() && self.select.is_none()
     }
 
+    /// Returns the names of the tables that it writes, in the order of its statements.
+    pub fn targets(&self) -> Vec<String> {
+        self.inserts.iter().map(|(table, _)| table.name.clone()).collect()
+    }
+
     pub fn ends(&self) -> bool {
         let mut answers = self.inserts.iter().map(|(_, answer)| answer).chain(&self.select);
         answers.all(|answer| answer.is_bounded || answer.limit.is_some())
@@ -148,3 +153,6 @@ pub fn source_uid(table: &str) -> String {
 pub fn sink_uid(table: &str) -> String {
     format!("into {table}")
 }
+
+/// The parameter of a sink that has the [`Table::fingerprint`] of its target.
+pub const TARGET_PARAMETER: &str = "target";

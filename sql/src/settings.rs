@@ -17,6 +17,7 @@ pub const COUNTED_ROWS: &str = "table.exec.state.ttl.counted-rows";
 /// Chooses the [`JoinPlan`].
 pub const JOIN_PLAN: &str = "table.exec.join-plan";
 
+pub const JOB_NAME: &str = "pipeline.name";
 const TIME_ZONE: &str = "table.local-time-zone";
 pub const PARTITION_FOLDERS: &str = "table.exec.sink.partition-folders";
 pub const REPEATED_CHANGES: &str = "table.exec.source.cdc-events-duplicate";
@@ -159,6 +160,10 @@ impl Settings {
             }
         }
         Ok(())
+    }
+
+    pub fn job_name(&self) -> Option<String> {
+        self.options.text(JOB_NAME)
     }
 
     pub fn on_error(&self) -> OnError {

@@ -43,6 +43,7 @@ use connector::{
 };
 use metadata::{Metadata, MetadataColumn};
 use std::any::Any;
+use tidegate::engine::checkpoint::Checksum;
 use tidegate::prelude::*;
 
 /// The stream between any two operators of a query.
@@ -323,6 +324,11 @@ impl Table {
     /// Returns `true` if it ends, and would race with the writer of its rows. A topic may well feed itself.
     pub fn reads_output_of(&self, written: &Table) -> bool {
         self.shares_files_with(written) || self.name == written.name && self.is_bounded()
+    }
+
+    /// Returns a text that stays the same if only the table's name in the script changes. It shows no variable of a path.
+    pub fn fingerprint(&self) -> String {
+        Checksum::of(self.remote_name.as_ref().unwrap_or(&self.name).as_bytes()).to_string()
     }
 
     /// Also returns `true` for another declaration of what seems to be the same topic or table.

@@ -4,7 +4,6 @@
 //! keeps `orders.eu` apart. Earlier versions wrote no checksum, so the folder without one is used if it holds the job's
 //! checkpoints.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 use tidegate_actors::checkpoint_storage::{Storage, check_not_stored_locally, folders, open_below};
 use tidegate_engine::checkpoint::storage::{CLAIMS, checkpoints, read_metadata};
@@ -27,14 +26,13 @@ impl SavedJobs<'_> {
         newest_metadata(&*open_job_folder(self.0, job)?)
     }
 
-    /// Returns the names of the jobs whose checkpoints can be read.
-    pub fn names(&self) -> Result<BTreeSet<String>, CheckpointError> {
+    /// Does the same for all jobs whose checkpoints can be read.
+    pub fn all(&self) -> Result<Vec<CheckpointMetadata>, CheckpointError> {
         let mut folders = folders(self.0)?;
         // A folder that isn't a job's may be too large to be listed.
         folders.retain(|folder| folder.list(CLAIMS).is_ok_and(|claims| !claims.is_empty()));
 
-        let newest = folders.iter().filter_map(|folder| newest_metadata(&**folder).ok()?);
-        Ok(newest.map(|metadata| metadata.job).collect())
+        Ok(folders.iter().filter_map(|folder| newest_metadata(&**folder).ok()?).collect())
     }
 }
 

@@ -3,25 +3,21 @@
 //! Without `pipeline.name`, a new job is named after its first target. An edit may put another target first, so a job that resumes
 //! also looks under the names of its other targets, and keeps the one that it finds.
 
-use crate::plan::{Plan, sink_uid, source_uid};
+use crate::plan::{Plan, TARGET_PARAMETER, sink_uid, source_uid};
 use crate::script::Script;
+use crate::settings::JOB_NAME;
+use crate::tables::Table;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use tidegate::SavedJobs;
 use tidegate::engine::checkpoint::CheckpointMetadata;
 use tidegate::eprintln;
 use tidegate::prelude::*;
 
-const SETTING: &str = "pipeline.name";
-
 /// Returns the name of a job that continues no other.
 pub(super) fn of_new_job(script: &Script, plan: &Plan) -> String {
     let first_target = || plan.inserts.first().map(|(table, _)| table.name.clone());
-    script.settings.options.text(SETTING).or_else(first_target).unwrap_or("query".to_owned())
-}
-
-/// Returns the names of the tables that a job writes, in the order of its statements.
-pub(super) fn targets_of(plan: &Plan) -> Vec<String> {
-    plan.inserts.iter().map(|(table, _)| table.name.clone()).collect()
+    script.settings.job_name().or_else(first_target).unwrap_or("query".to_owned())
 }
 
 /// The search for the job that a script continues.
@@ -30,7 +26,7 @@ pub(super) struct Search<'a> {
     /// The uids of the script's sources.
     sources: BTreeSet<String>,
     /// Never empty.
-    targets: Vec<String>,
+    targets: Vec<Arc<Table>>,
     /// `true` if the user allows the job to lose a target.
     pub may_drop: bool,
     /// `true` if other jobs are expected to read the same tables, as in the shell.
@@ -44,8 +40,9 @@ struct Likeness {
     shared_targets: usize,
     /// `true` if the script has all targets of the job.
     keeps_targets: bool,
+    /// `true` if both write to one path, topic or table, under any name.
+    shares_output: bool,
     shares_source: bool,
-    has_same_sources: bool,
 }
 
 impl Likeness {
@@ -60,17 +57,17 @@ fn newest<'a>(jobs: impl IntoIterator<Item = &'a Likeness>) -> Option<&'a Likene
 
 /// Returns the statement that gives a job this name.
 fn naming(name: &str) -> String {
-    format!("SET '{SETTING}' = '{}'", name.replace('\'', "''"))
+    format!("SET '{JOB_NAME}' = '{}'", name.replace('\'', "''"))
 }
 
 impl<'a> Search<'a> {
     /// Returns `None` if the name doesn't depend on any checkpoint.
     pub fn new(env: &'a StreamEnv, script: &Script, plan: &Plan) -> Option<Self> {
-        let is_open = script.settings.options.get(SETTING).is_none() && !plan.inserts.is_empty();
+        let is_open = script.settings.job_name().is_none() && !plan.inserts.is_empty();
         Some(Search {
             saved: env.resumable_jobs().filter(|_| is_open)?,
             sources: plan.scans.iter().map(|scan| source_uid(&scan.table.name)).collect(),
-            targets: targets_of(plan),
+            targets: plan.inserts.iter().map(|(table, _)| table.clone()).collect(),
             may_drop: false,
             has_neighbours: false,
         })
@@ -79,9 +76,10 @@ impl<'a> Search<'a> {
     /// Returns the name of the job to continue, if that isn't the first target.
     pub fn run(&self) -> Result<Option<String>> {
         // The job itself reports damage in its own folder.
-        let Ok(own) = self.compare(&self.targets[0]) else { return Ok(None) };
+        let Ok(own) = self.compare(&self.targets[0].name) else { return Ok(None) };
 
-        let others = self.targets[1..].iter().filter_map(|name| self.compare(name).transpose());
+        let others =
+            self.targets[1..].iter().filter_map(|table| self.compare(&table.name).transpose());
         if let Some(own) = own {
             return Ok(self.find_successor(&own, &others.flatten().collect::<Vec<_>>()));
         }
@@ -118,12 +116,14 @@ impl<'a> Search<'a> {
     /// Fails if a job in the folder may be an earlier form of the script. It may as well be another one that still runs, so only the
     /// user can tell.
     fn check_is_new(&self) -> Result {
-        let names = self.saved.names().map_err(Error::user)?;
-        let jobs: Vec<_> = names.iter().filter_map(|name| self.compare(name).ok()?).collect();
-        let new = &self.targets[0];
+        let saved = self.saved.all().map_err(Error::user)?;
+        let jobs: Vec<_> =
+            saved.iter().map(|metadata| self.likeness(&metadata.job, metadata)).collect();
+        let new = &self.targets[0].name;
 
         let is_alike = |job: &&Likeness| {
-            job.shares_source_and_target() || job.has_same_sources && !self.has_neighbours
+            let is_renamed = job.shares_source && job.shares_output && !self.has_neighbours;
+            job.shares_source_and_target() || is_renamed
         };
         if let Some(Likeness { name: old, .. }) = newest(jobs.iter().filter(is_alike)) {
             return Err(Error::user(format_args!(
@@ -157,23 +157,33 @@ impl<'a> Search<'a> {
         let uids: BTreeSet<_> = operators.map(|saved| &saved.uid).chain(with_parameters).collect();
         let all_like = |start: String| uids.iter().filter(move |uid| uid.starts_with(&start));
 
-        // Checkpoints of version 0.1 lack the sinks that have nothing to save. The uids of a statement's steps begin with its target.
-        let is_shared = |target: &&String| {
-            *target == name
-                || uids.contains(&sink_uid(target))
-                || uids.iter().any(|uid| uid.split(['/', '#']).next() == Some(target))
+        let output_of =
+            |uid: &String| metadata.parameters.as_ref()?.get(uid)?.get(TARGET_PARAMETER);
+        let outputs: BTreeSet<_> =
+            all_like(sink_uid("")).filter_map(|uid| output_of(uid)).collect();
+
+        let is_shared = |target: &&Arc<Table>| {
+            let uid = sink_uid(&target.name);
+            if let Some(output) = output_of(&uid) {
+                return *output == target.fingerprint();
+            }
+            // Checkpoints of version 0.1 lack the sinks that have nothing to save. The uids of a statement's steps begin with its target.
+            target.name == name
+                || uids.contains(&uid)
+                || uids.iter().any(|uid| uid.split(['/', '#']).next() == Some(&target.name))
         };
-        let sinks: BTreeSet<_> = self.targets.iter().map(|target| sink_uid(target)).collect();
-        let sources: BTreeSet<_> = all_like(source_uid("")).map(|uid| (*uid).clone()).collect();
-        let shares_source = !sources.is_disjoint(&self.sources);
+        let sinks: BTreeSet<_> = self.targets.iter().map(|target| sink_uid(&target.name)).collect();
 
         Likeness {
+            name: name.to_owned(),
+            saved_at: metadata.created,
             shared_targets: self.targets.iter().filter(is_shared).count(),
             keeps_targets: all_like(sink_uid("")).all(|uid| sinks.contains(*uid)),
-            saved_at: metadata.created,
-            name: name.to_owned(),
-            shares_source,
-            has_same_sources: shares_source && sources == self.sources,
+            shares_output: self
+                .targets
+                .iter()
+                .any(|target| outputs.contains(&target.fingerprint())),
+            shares_source: self.sources.iter().any(|source| uids.contains(source)),
         }
     }
 }

@@ -12,7 +12,7 @@ use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 use tidegate::prelude::*;
-use tidegate::{JOB_NAME_VARIABLE, eprintln};
+use tidegate::{JOB_NAME_VARIABLE, eprintln, job_name};
 
 const HELP: &str =
     "End each statement with a semicolon. Ctrl-C ends a query, and Ctrl-D or QUIT the shell.
@@ -116,9 +116,8 @@ impl Shell {
         let is_in_background = !plan.ends()
             && new.iter().all(|statement| statement.purpose() != Purpose::Selects)
             && !plan.inserts.iter().any(|(table, _)| table.prints());
-        let targets = name::targets_of(&plan);
-        let usual_name =
-            std::env::var(JOB_NAME_VARIABLE).unwrap_or(name::of_new_job(&script, &plan));
+        let targets = plan.targets();
+        let usual_name = job_name(&name::of_new_job(&script, &plan));
         let own_name = self.name_apart(&usual_name, &targets);
         let mut job = start(&all, own_name.as_deref(), is_in_background).map_err(|error| {
             Error::user(format_args!("could not start a process for the job: {error}"))

@@ -138,7 +138,7 @@ pub fn translate(mut setting: Setting, warnings: &mut Vec<String>) -> PlanResult
 
     let of_job = KEYS.iter().map(|key| key.name).filter(|name| is_of_job(name));
     let applied: Vec<_> =
-        of_job.chain([OF_QUERIES, RESTART_DETAILS, &["pipeline.name"]].concat()).collect();
+        of_job.chain([OF_QUERIES, RESTART_DETAILS, &[super::JOB_NAME]].concat()).collect();
     // This is Flink's way to ask for the default.
     if name.contains("parallelism") && setting.value == "-1" {
         return Ok(None);
