@@ -165,12 +165,14 @@ impl Config {
 
     /// Returns the environment variable that passes these settings to the processes of a job.
     pub(crate) fn as_variable(&self) -> (String, String) {
-        // Tokens and certificates stay on this machine, and only JobManagers need the settings of single regions.
+        // Tokens and certificates stay on this machine, and only JobManagers need the settings of proxies and of single regions.
         let values: BTreeMap<&str, &String> = self
             .0
             .iter()
             .filter(|(name, _)| {
-                !name.starts_with("security.") && regions::parse_name(name).is_none()
+                !name.starts_with("security.")
+                    && *name != "rest.allowed-origins"
+                    && regions::parse_name(name).is_none()
             })
             .map(|(name, setting)| (name.as_str(), &setting.value))
             .collect();

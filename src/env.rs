@@ -214,6 +214,26 @@ impl StreamEnv {
         self.graph.edit(GraphBuilder::disable_chaining);
     }
 
+    /// Lets the job fail, without a restart, once it has rejected more records than this since its latest start. The setting
+    /// `pipeline.max-dead-letters` does the same.
+    ///
+    /// ```
+    /// use tidegate::{connectors::OnError, prelude::*, testing::TempDir};
+    ///
+    /// let folder = TempDir::new()?;
+    /// let path = folder.path().join("readings.jsonl");
+    /// std::fs::write(&path, "1.5\nwarm\ncold\n")?;
+    ///
+    /// let env = StreamEnv::with_parallelism(1);
+    /// env.limit_dead_letters(1);
+    /// env.source("readings", FileSource::json_lines::<f64>(&path).on_error(OnError::Skip)).sink("nothing", BlackHole);
+    /// assert!(env.execute("readings").is_err_and(|error| error.to_string().contains("2 instead of 1")));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn limit_dead_letters(&self, most: u64) {
+        self.graph.edit(|graph| graph.limit_dead_letters(most));
+    }
+
     /// Returns the settings of the job.
     ///
     /// ```
@@ -538,6 +558,9 @@ fn empty_graph(args: &EnvArgs, config: &Config) -> GraphRef {
     let graph = GraphRef::default();
     if config.flag("pipeline.operator-chaining.enabled") == Some(false) {
         graph.edit(GraphBuilder::disable_chaining);
+    }
+    if let Some(most) = config.number("pipeline.max-dead-letters") {
+        graph.edit(|graph| graph.limit_dead_letters(most.into()));
     }
     if args.max_parallelism.is_some() {
         graph.edit(GraphBuilder::name_key_groups);

@@ -27,9 +27,8 @@ pub struct StateArgs {
 }
 
 impl StateArgs {
-    /// Returns the backend that the options choose.
-    pub(crate) fn backend(&self) -> StateBackend {
-        let mut rocksdb = RocksDbSettings::default();
+    /// Returns the backend that the options choose. They complete the configured settings of RocksDB.
+    pub(crate) fn backend(&self, mut rocksdb: RocksDbSettings) -> StateBackend {
         if let Some(folder) = &self.state_dir {
             rocksdb.state_dir.clone_from(folder);
         }

@@ -3,6 +3,7 @@
 pub mod addresses;
 mod checkpoints;
 #[cfg(feature = "failpoints")]
+pub(crate) mod dead_letter_limit;
 mod hold;
 pub mod memory;
 mod outbox;
@@ -286,11 +287,17 @@ impl SubtaskActor {
             return;
         };
         subtask.allow(allowance);
+        let rejected =
+            || -> u64 { self.stats.iter().map(|stats| stats.dead_letters.load(Relaxed)).sum() };
+        let rejected_before = self.shared.job.max_dead_letters().map(|_| rejected());
         self.vertex_timer.begin_step();
         let next = catch(|| {
             let next = subtask.step_at(now, self.shared.clock.monotonic(), &mut self.outbox)?;
             // `Outbox::send` returns no error, so the border keeps it until the step is over.
             self.outbox.border.take_error().map_err(Error::without_record)?;
+            if rejected_before.is_some_and(|before| rejected() > before) {
+                dead_letter_limit::check(&self.shared.job, &self.shared.stats)?;
+            }
             Ok(next)
         });
 

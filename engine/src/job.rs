@@ -65,6 +65,7 @@ pub struct Job {
     parts: Vec<Part>,
     views: Arc<Views>,
     copies: Arc<Copies>,
+    max_dead_letters: Option<u64>,
     /// The job as an earlier version has planned it, if that differs.
     earlier_plan: Option<Box<Job>>,
     is_earlier_plan: bool,
@@ -247,6 +248,12 @@ impl Job {
     pub fn allows_trial(&self) -> bool {
         // A trial would take the records of a source without replay away from the present run.
         self.forgetful.is_empty() && !self.has_exclusive_source
+    }
+
+    /// Returns the number of records that the job may reject; `None` without a limit.
+    #[doc(hidden)]
+    pub fn max_dead_letters(&self) -> Option<u64> {
+        self.max_dead_letters
     }
 
     /// Returns `true` if a sink applies the changes of a source that follows tables. That takes checkpoints.

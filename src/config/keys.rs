@@ -25,10 +25,12 @@ macro_rules! text {
 // After the macro, which they use.
 mod autoscaler;
 mod regions;
+pub(super) mod rocksdb;
 mod security;
 
 /// The groups of settings, in the order in which they are shown.
-const GROUPS: &[&[Key]] = &[GENERAL, autoscaler::KEYS, regions::KEYS, security::KEYS];
+const GROUPS: &[&[Key]] =
+    &[GENERAL, rocksdb::KEYS, autoscaler::KEYS, regions::KEYS, security::KEYS];
 
 /// All settings.
 pub const KEYS: &[Key] = &join::<{ count(GROUPS) }>(GROUPS);
@@ -52,6 +54,12 @@ const GENERAL: &[Key] = &[
         "true",
         Kind::Flag,
         "With false, a job has separate actors after each exchange and for its async calls",
+    ),
+    key(
+        "pipeline.max-dead-letters",
+        "",
+        Kind::Number,
+        "Records that a job may reject since its latest start; at the next one, it fails and doesn't restart. If empty, there is no limit",
     ),
     key(
         "execution.buffer-timeout.interval",
@@ -183,6 +191,12 @@ const GENERAL: &[Key] = &[
         "",
         Kind::Text,
         "URL at which others reach this JobManager; if empty, the address and port at which it listens",
+    ),
+    key(
+        "rest.allowed-origins",
+        "",
+        Kind::Text,
+        "URLs under which proxies serve the dashboard, such as https://tidegate.example.com, separated by commas",
     ),
     key(
         "web.submit.enable",

@@ -1,5 +1,6 @@
 //! The limits of single settings, beyond their kind. Programs may match all variants of `Kind`, so it can't get more.
 
+use super::keys::rocksdb;
 use super::memory::{MANAGED_FRACTION, NETWORK_FRACTION};
 use super::values::{bytes, time};
 use std::ops::RangeInclusive;
@@ -23,6 +24,14 @@ pub(super) fn check_limits(name: &str, value: &str) -> Result<(), String> {
         MANAGED_FRACTION | NETWORK_FRACTION => {
             (is_within(MemoryFractions::RANGE), "a number from 0.001 to 0.9")
         }
+        rocksdb::WRITE_BUFFER | rocksdb::BLOCK | rocksdb::CACHE => {
+            (rocksdb::size(value).is_some(), "a size such as 64 MB")
+        }
+        rocksdb::FILTER => (is_within(0.0..=f64::MAX), "a number from 0 to 64"),
+        "rest.allowed-origins" => (
+            value.split(',').all(is_origin),
+            "URLs without a path, such as https://tidegate.example.com",
+        ),
         "taskmanager.cpu.cores" => (is_within(0.01..=4096.0), "a number from 0.01 to 4096"),
         "taskmanager.instances.max" => (is_within(1.0..=1000.0), "a number from 1 to 1000"),
         "job.autoscaler.utilization.max"
@@ -60,6 +69,12 @@ pub(super) fn check_limits(name: &str, value: &str) -> Result<(), String> {
     };
 
     if fits { Ok(()) } else { Err(format!("expected {expected}")) }
+}
+
+fn is_origin(url: &str) -> bool {
+    let url = url.trim().trim_end_matches('/');
+    let authority = url.strip_prefix("https://").or(url.strip_prefix("http://"));
+    authority.is_some_and(|authority| !authority.is_empty() && !authority.contains(['/', '*', ' ']))
 }
 
 /// Returns `true` for a name that Kubernetes accepts.

@@ -9,6 +9,18 @@ impl Config {
         self.text(name).map(PathBuf::from)
     }
 
+    /// Returns the origins of `rest.allowed-origins`, as browsers write them.
+    #[doc(hidden)]
+    pub fn allowed_origins(&self) -> Vec<String> {
+        let urls = self.text("rest.allowed-origins").into_iter().flat_map(|urls| urls.split(','));
+        let origins = urls.map(|url| {
+            let url = url.trim().trim_end_matches('/');
+            let usual_port = if url.starts_with("https:") { ":443" } else { ":80" };
+            url.strip_suffix(usual_port).unwrap_or(url).to_owned()
+        });
+        origins.collect()
+    }
+
     /// Returns the certificates of this process; `None` without TLS.
     ///
     /// ```

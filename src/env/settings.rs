@@ -54,7 +54,7 @@ pub(super) fn job_settings(args: &EnvArgs, config: &Config) -> JobSettings {
     if let Some(checkpoints) = &mut settings.checkpoints {
         configure_checkpoints(checkpoints, config);
     }
-    settings.state = args.state.backend();
+    settings.state = args.state.backend(config.rocksdb());
 
     settings.channels.check_grammar = env::var_os(CHECK_GRAMMAR).is_some();
     settings.channels.check_wire = env::var_os(CHECK_WIRE).is_some();

@@ -18,6 +18,7 @@ use crate::execution::supervisor::Outcome;
 use crate::monitoring::journal::JobStatus;
 use crate::monitoring::telemetry::Telemetry;
 use crate::remote::Workers;
+use crate::subtask::dead_letter_limit;
 use actix::prelude::*;
 use recovery::{Ownership, Recovered};
 use running::PUBLICATION;
@@ -237,6 +238,7 @@ impl Attempts<'_> {
         match error.kind() {
             // A fenced process must not take the job back, and a closed standard output stays closed.
             ErrorKind::Fenced | ErrorKind::Unread => true,
+            ErrorKind::User if dead_letter_limit::is_excess(error) => true,
             // Before any record was processed, the cause is an invalid option or state of another type.
             ErrorKind::User => self.control.attempt() <= history.first_attempt && !opened,
             _ => false,

@@ -10,6 +10,7 @@ use crate::protocol::{
     Opened, Order,
 };
 use crate::subtask::addresses::SubtaskAddresses;
+use crate::subtask::dead_letter_limit;
 use actix::prelude::*;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -291,7 +292,8 @@ impl Supervisor {
             .cloned()
             .unwrap_or_default();
         // A fenced process must not take the job back, and a closed standard output stays closed.
-        let is_hopeless = matches!(error.kind(), ErrorKind::Fenced | ErrorKind::Unread);
+        let is_hopeless = matches!(error.kind(), ErrorKind::Fenced | ErrorKind::Unread)
+            || dead_letter_limit::is_excess(&error);
         let can_restart_alone = self.failed_region.is_none()
             && self.pipelined_regions.len() > 1
             && self.region_events.is_some()
@@ -384,7 +386,8 @@ impl Supervisor {
                 stopped: false,
             },
             None if self.cancelled => Outcome::Cancelled { stuck },
-            None => Outcome::Finished,
+            None => dead_letter_limit::check(&self.job, &self.stats)
+                .map_or_else(Outcome::failed, |()| Outcome::Finished),
         };
 
         // Closes the channel, which ends the wait for pipelined regions to restart.

@@ -61,6 +61,7 @@ pub struct GraphBuilder {
     pub(crate) separation: Separation,
     pub(crate) views: Views,
     pub(crate) copies: Copies,
+    pub(crate) max_dead_letters: Option<u64>,
     /// `true` if the user has chosen the job's number of key groups, even if it is the default one.
     has_named_key_groups: bool,
 }
@@ -180,6 +181,11 @@ impl GraphBuilder {
     /// Puts all sources that are added from now on behind one gate.
     pub fn gate_sources(&mut self) -> SourceGate {
         self.gate.get_or_insert_default().clone()
+    }
+
+    /// Lets the job fail once it has rejected more records than this.
+    pub fn limit_dead_letters(&mut self, most: u64) {
+        self.max_dead_letters = Some(most);
     }
 
     /// Runs operators in separate actors wherever their records can be sent.

@@ -131,6 +131,10 @@ const HELP: Descriptions = &[
     ("state.block_cache_misses", "Blocks that RocksDB had to read from a file."),
     ("state.bloom_filter_useful", "Look-ups for which a filter spared RocksDB a file."),
     ("state.cache_bytes", "Bytes in RocksDB's block cache, write buffers included."),
+    (
+        "state.databases",
+        "Open databases of RocksDB; each state of a subtask gets one when it leaves memory.",
+    ),
     ("state.estimated_keys", "Entries of a backend, as RocksDB estimates them."),
     ("state.index_bytes", "Bytes of the indexes and filters in front of RocksDB."),
     ("state.live_file_bytes", "Bytes of the files that a backend uses."),

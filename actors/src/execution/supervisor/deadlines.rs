@@ -1,6 +1,7 @@
 //! The deadlines of an attempt: for the turns of its subtasks, and for their end after a failure.
 
 use super::Supervisor;
+use crate::subtask::dead_letter_limit;
 use actix::prelude::*;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -62,7 +63,7 @@ impl Supervisor {
         is_working
     }
 
-    /// Fails the job if a turn takes too long, and gives up on subtasks that don't stop.
+    /// Fails the job if a turn takes too long or it has too many dead letters, and gives up on subtasks that don't stop.
     pub(super) fn watch(&mut self, ctx: &mut Context<Self>) {
         self.forgive_stop();
         self.wait_for_progress();
@@ -76,6 +77,10 @@ impl Supervisor {
             && is_over(region.give_up_at)
         {
             self.fail_attempt(region.cause.clone());
+        }
+
+        if let Err(excess) = dead_letter_limit::check(&self.job, &self.stats) {
+            self.fail_attempt((excess, String::new()));
         }
 
         // After a failure, `give_up_at` limits the subtasks instead.

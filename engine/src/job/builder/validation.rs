@@ -48,6 +48,7 @@ impl GraphBuilder {
             has_exclusive_source: self.has_exclusive_source,
             resumption: self.resumption.clone(),
             views: Arc::new(self.complete_views()),
+            max_dead_letters: self.max_dead_letters,
         })
     }
 
