@@ -57,5 +57,8 @@ pub const JOB_REGION_VARIABLE: &str = "TIDEGATE_JOB_REGION";
 /// The environment variable that replaces the name which a program gives its job.
 pub const JOB_NAME_VARIABLE: &str = "TIDEGATE_JOB_NAME";
 
+/// Environment variable with the names of the variables that a request has given to a script, as JSON. Only its check has it.
+pub const GIVEN_VARIABLES: &str = "TIDEGATE_GIVEN_VARIABLES";
+
 /// The URL of a cluster on this machine.
 pub const DEFAULT_URL: &str = "http://127.0.0.1:8081";

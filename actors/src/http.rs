@@ -42,6 +42,7 @@ mod page;
 mod records;
 mod routes;
 mod state;
+mod state_backends;
 mod subtasks;
 
 pub use crate::monitoring::edge_samples::{KeyShare, RecordSample};
@@ -54,6 +55,7 @@ pub use head::end_stream_of_head;
 pub use page::{is_page, routes as page_routes};
 pub use records::OperatorRecords;
 pub use state::{StateDescription, StateEntries};
+pub use state_backends::{BackendFigures, BackendKind};
 pub use subtasks::{ChosenSubtasks, SubtaskSpread};
 
 use crate::monitoring::telemetry::Telemetry;

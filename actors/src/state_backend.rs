@@ -8,8 +8,8 @@ mod rocks;
 mod without_rocksdb;
 
 pub use board::StateBoard;
-pub(crate) use report::add_up_totals;
 pub use report::{BackendId, BackendReport, StateReport};
+pub(crate) use report::{add_up_totals, totals_by_name};
 #[cfg(feature = "rocksdb")]
 pub use rocks::{RocksStoreFactory, StateCoordinator};
 #[cfg(not(feature = "rocksdb"))]

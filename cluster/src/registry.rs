@@ -7,6 +7,7 @@
 pub(crate) mod arguments;
 mod command;
 mod handover;
+mod history;
 mod job;
 mod jobs;
 mod lineage;
@@ -17,12 +18,14 @@ mod programs;
 mod protection;
 mod regions;
 mod saved_state;
+mod savepoints;
 mod scaling;
 mod taskmanagers;
 mod tokens;
 
 pub use command::{Command, Refused};
 pub use handover::{Handover, HandoverChange, Handovers, NextRun};
+pub use history::{HistoryEntry, HistoryKind, HistoryStatus, JobHistory, Request};
 pub use job::{Crashes, JobRecord, Lineage, OrderRecord, WorkerSite};
 pub(crate) use lineage::Origin;
 pub use members::{LeaderChange, Member};
@@ -31,6 +34,8 @@ pub use pool::{Eviction, Instance, JobAttempt, TaskManagerPool};
 pub use programs::Program;
 pub use protection::Protection;
 pub use regions::{Activation, Leftover, Region, RegionChange, Regions};
+pub use savepoints::Savepoint;
+pub(crate) use savepoints::absolute;
 pub use taskmanagers::{TaskManagerLoss, TaskManagerRecord};
 pub use tokens::{Role, Token};
 
@@ -52,6 +57,9 @@ const LINEAGE_VERSION: u32 = 5;
 
 /// The first version of the cluster state that holds output back until another region has its checkpoint.
 const PROTECTION_VERSION: u32 = 6;
+
+/// The first version of the cluster state that has a history for each job, and replaces the program of one that keeps restarting.
+const REQUESTS_VERSION: u32 = 7;
 
 /// The state of a cluster, which Raft replicates among its JobManagers.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -97,10 +105,20 @@ pub struct ClusterState {
 pub type Registry = ClusterState;
 
 impl ClusterState {
-    /// Applies a command, or returns the reason why the cluster state rejects it. Each command has one method, in the file
-    /// of its subject.
-    #[rustfmt::skip] // One line for each command.
+    /// Applies a command, or returns the reason why the cluster state rejects it.
     pub fn apply(&mut self, command: Command) -> Result<(), Refused> {
+        let jobs = match command {
+            Command::Upgrade { .. } => self.jobs.keys().cloned().collect(),
+            _ => command.advanced_jobs().to_vec(),
+        };
+        self.execute(command)?;
+        self.update_histories(&jobs);
+        Ok(())
+    }
+
+    /// Each command has one method, in the file of its subject.
+    #[rustfmt::skip] // One line for each command.
+    fn execute(&mut self, command: Command) -> Result<(), Refused> {
         match command {
             Command::Nothing => {}
             Command::Upgrade { version } => self.raise_version(version),
@@ -152,6 +170,8 @@ impl ClusterState {
             Command::Decide { job, decision } => self.add_decision(job.as_deref(), *decision)?,
             Command::Continue { job, spec, lineage, seen, at } => self.continue_job(job, spec, lineage, seen, at)?,
             Command::SuspendProtection { job, run, released } => self.suspend_protection(&job, run, released)?,
+            Command::Request { jobs, request, command } => self.apply_request(&jobs, &request, *command)?,
+            Command::RecordDisposal { job, location } => self.record_disposal(&job, &location),
         }
         Ok(())
     }
@@ -188,6 +208,11 @@ impl ClusterState {
     /// Returns `true` if all JobManagers understand the [`Protection`] of jobs.
     pub fn knows_protection(&self) -> bool {
         self.version >= PROTECTION_VERSION
+    }
+
+    /// Returns `true` if all JobManagers understand [`Command::Request`], the commands after it, and [`HandoverChange::Replace`].
+    pub fn knows_requests(&self) -> bool {
+        self.version >= REQUESTS_VERSION
     }
 }
 

@@ -10,7 +10,7 @@
 use std::sync::OnceLock;
 
 /// The latest version that this program understands.
-const LATEST_VERSION: u32 = 6;
+const LATEST_VERSION: u32 = 7;
 
 /// Environment variable with which tests choose another version.
 const VERSION_VARIABLE: &str = "TIDEGATE_TEST_VERSION";

@@ -55,9 +55,9 @@ class Cluster:
         status, answer = self.call(path, role="read")
         return answer if status == 200 else None
 
-    def upload(self) -> str:
+    def upload(self, program: Path = Path(SQL)) -> str:
         head = b'--x\r\nContent-Disposition: form-data; name="jarfile"; filename="harmless"\r\n\r\n'
-        body = head + Path(SQL).read_bytes() + b"\r\n--x--\r\n"
+        body = head + program.read_bytes() + b"\r\n--x--\r\n"
         _, answer = self.post("admin", f"{JOBMANAGERS[0]}/jars/upload", body, "multipart/form-data; boundary=x")
         return str(answer["filename"])
 

@@ -7,6 +7,7 @@ import subprocess
 import unittest
 import urllib.request
 import uuid
+from itertools import islice
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -68,6 +69,7 @@ class Rest(unittest.TestCase):
             (TOTALS.replace("cents", "cent"), [4, 32], "did you mean 'cents'"),
             ("\n  SELECT 1", [5, 3], "nobody would see"),
             (secret + TOTALS, [5, 1], "others could read"),
+            (TOTALS.replace("GROUP", "WHERE shop = '${IN}' GROUP"), [4, 67], "${IN} would stay text"),
         ]:
             status, text = self.cluster.call("sql", self.request("submit", statement))
             self.assertEqual((status, [json.loads(text)[name] for name in ("line", "column")]), (422, place), text)
@@ -82,6 +84,7 @@ class Rest(unittest.TestCase):
             ({"action": "upgrade"}, 400, "needs the id"),
             ({"action": "upgrade", "job": "none"}, 404, "none"),
             ({"job": "none"}, 400, "only an upgrade"),
+            ({"options": {"check": True}}, 400, "send the action check"),
         ]
         for fields, expected, words in refusals:
             status, text = self.cluster.call("sql", self.request("submit", TOTALS) | fields)
@@ -203,16 +206,84 @@ class Rest(unittest.TestCase):
         statuses = [self.cluster.call(f"jobs/{job}/dead-letters/retry", {}, role)[0] for role in ("read", "submit")]
         self.assertEqual(statuses, [403, 409])
 
+    def test_a_job_that_fails_on_a_row_hides_its_variables_and_gets_its_fix(self) -> None:
+        query = "SET 'restart-strategy' = 'exponential-delay'; INSERT INTO o SELECT shop, sum(35 / cents), 0 FROM orders {} GROUP BY shop"
+        job = self.submit(query.format(""), "--show-records", f"--checkpoint-dir={folder()}", "--checkpoint-interval=3600000")
+        wait_until(lambda: "[north, 12, 0]" in self.cluster.run("", "logs", job))
+        self.cluster.run("", "checkpoint", job)
+        (self.input / "2").write_text(f"north,0,{NOON}\n")
+        wait_until(lambda: len(self.cluster.get(f"jobs/{job}/info")["restarts"]) > 1)
+
+        for path in ("jobs", *(f"jobs/{job}/{route}" for route in ("summary", "info", "changes", "events", "report"))):
+            shown = json.dumps(self.cluster.get(path))
+            self.assertEqual(("${IN}/2" in shown, str(self.input) in shown), (True, False), path)
+        self.assertNotIn(str(self.input), self.cluster.run("", "logs", job))
+
+        self.upgrade(job, {"action": "upgrade", "job": job, "script": TABLES + query.format("WHERE cents > 0"), "id": uuid.uuid4().hex})
+        (self.input / "3").write_text(f"north,35,{NOON}\n")
+        wait_until(lambda: "+U[north, 13, 0]" in self.cluster.run("", "logs", job))
+
+    def test_a_job_fails_for_good_beyond_its_limit_of_dead_letters(self) -> None:
+        settings = "SET 'table.exec.on-error' = 'dead-letters'; SET 'pipeline.max-dead-letters' = '2';"
+        job = self.submit(f"{settings} INSERT INTO o SELECT '', CAST(shop AS BIGINT), 0 FROM orders", f"--checkpoint-dir={folder()}")
+        wait_until(lambda: "2 so far" in self.cluster.run("read", "list"))
+
+        (self.input / "2").write_text(f"south,1,{NOON}\n")
+        wait_until(lambda: self.cluster.get(f"jobs/{job}/end"))
+        summary = self.cluster.get(f"jobs/{job}/summary")
+        self.assertEqual((summary["status"], summary["attempt"]), ("FAILED", 1))
+        self.assertIn("pipeline.max-dead-letters allows: 3 instead of 2", summary["error"])
+
+    def test_a_script_tunes_rocksdb_and_the_cluster_lists_its_backend(self) -> None:
+        tuned = {"writebuffer.size": "8mb", "block.blocksize": "4096", "block.cache-size": "32 m", "bloom-filter.bits-per-key": "12.0"}
+        settings = "".join(f"SET 'state.backend.rocksdb.{name}' = '{value}';" for name, value in tuned.items())
+        (self.input / "2").write_text("".join(f"{number},1,{NOON}\n" for number in range(50_000)))
+        script = f"{settings} CREATE TABLE b (shop STRING, x BIGINT, y BIGINT) WITH ('connector' = 'blackhole'); {TOTALS}"
+        job = self.submit(script.replace("INTO o", "INTO b"), "--state-backend=rocksdb", "--state-memory=1", f"--state-dir={folder()}")
+
+        wait_until(lambda: "rocksdb" in [(backend["state"] or {}).get("kind") for backend in self.cluster.get("state-backends")])
+        [backend] = self.cluster.get("state-backends")
+        self.assertEqual((backend["job"], backend["taskmanager"]), (job, self.cluster.get("taskmanagers")[0]["id"]))
+        self.assertGreater(backend["state"]["bytes"], 0)
+        self.assertIn("estimated_keys", backend["state"]["rocksdb"])
+
+        used = self.cluster.get(f"jobs/{job}")["settings"]["state"]["rocksdb"]
+        names = ["write_buffer_size", "block_size", "cache_size", "bloom_bits_per_key"]
+        self.assertEqual([used[name] for name in names], [8 << 20, 4096, 32 << 20, 12])
+        with urllib.request.urlopen(f"{self.leader()}/metrics") as answer:
+            series = [line for line in answer.read().decode().splitlines() if line.startswith("tidegate_state_")]
+        self.assertEqual({'job_name="b"' in line for line in series}, {True})
+
+    def leader(self) -> str:
+        return str(next(member["url"] for member in self.cluster.get("members") if member["leader"]))
+
+    def test_a_removed_token_loses_its_streams_and_the_audit_log_names_orders(self) -> None:
+        job = self.submit(TOTALS)
+        self.cluster.await_running(job)
+        headers = {"Authorization": f"Bearer {self.cluster.tokens['submit']}"}
+        urls = [f"{url}/tidegate/v1/{path}" for url in JOBMANAGERS for path in ("live", f"jobs/{job}/live")]
+        streams = [urllib.request.urlopen(urllib.request.Request(url, headers=headers)) for url in urls]
+        self.cluster.run("", "token", "remove", "submit")
+        for stream in streams:
+            with stream:
+                self.assertLess(sum(line.startswith(b"data") for line in islice(stream, 180)), 50)
+
+        self.cluster.call(f"jobs/{job}/orders", "cancel")
+        logs = Path(self.cluster.variables["XDG_STATE_HOME"]).rglob("audit.log")
+        lines = [json.loads(line) for log in logs for line in log.read_text().splitlines()]
+        self.assertEqual([line["order"] for line in lines if "order" in line], ["submit", "cancel"])
+
     def test_the_commands_of_the_manual_print_what_it_says(self) -> None:
         self.assertTrue(shutil.which("jq"), "could not test the commands of the manual: install jq")
         page = (ROOT / "docs/cluster/curl.md").read_text().replace("http://127.0.0.1:8081", JOBMANAGERS[1])
         commands, printed = ("".join(re.findall(f"```{kind}\n(.*?)```", page, re.DOTALL)) for kind in ("sh", "text"))
+        variables = {**self.cluster.variables, "PATH": f"{PROGRAMS}:{self.cluster.variables['PATH']}"}
         place = folder()
         (place / "bottlenecks").symlink_to(PROGRAMS / "examples/bottlenecks")
 
-        variables = {**self.cluster.variables, "PATH": f"{PROGRAMS}:{self.cluster.variables['PATH']}"}
-        output = subprocess.check_output(["bash", "-ec", commands], cwd=place, env=variables, timeout=TIMEOUT_SECONDS)
-        self.assertEqual(output.decode(), printed)
+        for _ in range(2):
+            output = subprocess.check_output(["bash", "-ec", commands], cwd=place, env=variables, timeout=TIMEOUT_SECONDS)
+            self.assertEqual(output.decode(), printed)
 
 
 class WithoutProgram(unittest.TestCase):

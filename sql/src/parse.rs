@@ -214,6 +214,12 @@ impl Statement {
         problem.at(position(token.span))
     }
 
+    /// Gives a problem the place of the last token that contains a text.
+    pub fn locate_text(&self, text: &str, problem: Problem) -> Problem {
+        let token = self.tokens.iter().rfind(|token| token.token.to_string().contains(text));
+        problem.at(position(token.unwrap_or(&self.tokens[0]).span))
+    }
+
     /// Refuses what the parser would turn into a tree that is too deep for the stack.
     fn check_size(&self) -> PlanResult {
         let mut depth = 0_usize;

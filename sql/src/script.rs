@@ -2,6 +2,7 @@
 
 mod reading;
 mod reports;
+mod variables;
 
 use crate::catalog::{Catalog, CatalogTable, tables_in};
 use crate::functions::Functions;

@@ -275,6 +275,11 @@ impl CheckpointCoordinator {
         }
         self.directory.order_all(&Order::Notify(notice));
         self.notify_handover(notice, ctx);
+        if let Notice::Completed { id, .. } = notice
+            && let Some(metadata) = self.published.get(&id)
+        {
+            self.board.set_newest(metadata.clone());
+        }
         failpoint!("coordinator::after_notify");
         if matches!(notice, Notice::Completed { last: true, .. }) {
             failpoint!("coordinator::after_last_notify");
@@ -420,7 +425,8 @@ impl CheckpointCoordinator {
         if let Ok(taken) = &result {
             let _ = location.set(taken.clone());
         }
-        // The requester may have stopped waiting.
+        // The requester looks up the savepoint's size, unless it has stopped waiting.
+        self.board.publish(self.number.attempt, self.core.history());
         let _ = reply.send(result);
     }
 }

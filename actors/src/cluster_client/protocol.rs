@@ -133,6 +133,13 @@ pub enum OrderAction {
     },
 }
 
+impl OrderAction {
+    /// Returns `true` if the result of the order is the location of a savepoint.
+    pub fn takes_savepoint(&self) -> bool {
+        matches!(self, OrderAction::Savepoint { .. } | OrderAction::Stop { .. })
+    }
+}
+
 /// The result of an order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OrderAnswer {
@@ -140,6 +147,9 @@ pub struct OrderAnswer {
     pub id: String,
     /// The location of the savepoint or the number of the checkpoint, or the reason for the failure.
     pub result: Result<String, String>,
+    /// The size of the savepoint. Older programs don't tell it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bytes: Option<u64>,
 }
 
 /// The heartbeat of a master: the actual state of its job.

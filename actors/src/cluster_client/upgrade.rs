@@ -22,8 +22,11 @@ const MAX_START_WAIT: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct UpgradeRequest {
-    /// The program with its arguments; `None` is the one that the job had before its latest upgrade.
+    /// The program with its arguments.
     pub spec: Option<JobSpec>,
+    /// `true` instead of a `spec` goes back to the program before the latest upgrade. So does a request with neither.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollback: Option<bool>,
     /// The user's choices.
     #[serde(default)]
     pub options: HandoverOptions,
@@ -87,7 +90,8 @@ impl Upgrade {
         program: Option<(&Job, &Submission)>,
     ) -> Result {
         let spec = program.map(|(graph, submission)| upload(managers, graph, submission));
-        let request = UpgradeRequest { spec: spec.transpose()?, options: self.options };
+        let rollback = spec.is_none().then_some(true);
+        let request = UpgradeRequest { spec: spec.transpose()?, rollback, options: self.options };
 
         let mut path = path(job, &self.id);
         if self.allow_non_restored_state {

@@ -54,6 +54,7 @@ pub(super) fn routes(config: &mut web::ServiceConfig) {
                 .route("/checkpoints", get().to(checkpoints))
                 .route("/observe", get().to(observe))
                 .route("/state", get().to(state::list))
+                .route("/state-backends", get().to(super::state_backends::list))
                 .route("/edges/{edge}/records", get().to(records::of_edge))
                 .route("/vertices/{vertex}/records", get().to(records::of_vertex))
                 .route("/dead-letters", get().to(dead_letters::list))

@@ -13,7 +13,7 @@ use crate::system::threads::SubtaskThreads;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tidegate_engine::checkpoint::{CheckpointHistory, RestartStrategy};
+use tidegate_engine::checkpoint::{CheckpointHistory, CheckpointMetadata, RestartStrategy};
 use tidegate_engine::clock::Clock;
 use tidegate_engine::flow::{StageControl, StageStatus};
 use tidegate_engine::job::Job;
@@ -34,6 +34,8 @@ pub struct CheckpointBoard(Arc<Mutex<Shown>>);
 struct Shown {
     attempt: u32,
     history: CheckpointHistory,
+    /// The newest checkpoint that this run has completed.
+    newest: Option<Arc<CheckpointMetadata>>,
     /// Set by the master of a job on a cluster.
     export: Option<CheckpointExport>,
     /// The last time at which a subtask has reported that its snapshot advances.
@@ -54,6 +56,14 @@ impl CheckpointBoard {
     pub(crate) fn recovery_point(&self) -> Option<u64> {
         let latest = &self.0.lock().history.latest;
         latest.completed.as_ref().map(|completed| completed.id).max(latest.restored).map(|id| id.0)
+    }
+
+    pub(crate) fn newest(&self) -> Option<Arc<CheckpointMetadata>> {
+        self.0.lock().newest.clone()
+    }
+
+    pub(crate) fn set_newest(&self, metadata: Arc<CheckpointMetadata>) {
+        self.0.lock().newest = Some(metadata);
     }
 
     /// Notes that a subtask has saved or uploaded more of a large snapshot.
@@ -269,9 +279,8 @@ impl Telemetry {
         let mut samples = self.samples();
         for sample in &mut samples {
             // Prometheus has its own value for the label `job`.
-            let job = sample.labels.iter().find(|(name, _)| name == "job");
-            if let Some((_, job)) = job.cloned() {
-                sample.labels.push(("job_name".to_owned(), job));
+            if sample.labels.iter().all(|(name, _)| name != "job_name") {
+                sample.labels.push(("job_name".to_owned(), self.job.name.clone()));
             }
         }
         render_prometheus(&samples)

@@ -38,6 +38,10 @@ impl WorkerBoard {
         self.0.lock().values().flat_map(|reported| &reported.metrics).cloned().collect()
     }
 
+    pub(crate) fn metrics_of(&self, worker: u32) -> Vec<MetricSample> {
+        self.0.lock().get(&worker).map(|reported| reported.metrics.clone()).unwrap_or_default()
+    }
+
     /// Returns the highest share of its memory that any worker uses, from 0 to 1.
     pub fn memory(&self) -> f64 {
         self.0.lock().values().map(|reported| reported.memory).fold(0.0, f64::max)

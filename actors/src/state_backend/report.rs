@@ -1,7 +1,7 @@
 //! Reports the sizes of the backends to which a job's state spills, for readers outside of actors.
 
 use serde::{Deserialize, Serialize};
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use tidegate_engine::metrics::{MetricSample, MetricValue};
 
@@ -82,6 +82,17 @@ pub(crate) fn add_up_totals(samples: Vec<MetricSample>) -> Vec<MetricSample> {
         }
     }
 
+    totals
+}
+
+/// Returns the state metrics of one process, added up over its backends.
+pub(crate) fn totals_by_name(samples: &[MetricSample]) -> BTreeMap<String, f64> {
+    let mut totals = BTreeMap::new();
+    for sample in samples.iter().filter(|sample| sample.scope == [SCOPE]) {
+        if let MetricValue::Gauge(value) = sample.value {
+            *totals.entry(sample.name.clone()).or_default() += value;
+        }
+    }
     totals
 }
 

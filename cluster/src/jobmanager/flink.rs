@@ -5,6 +5,7 @@
 mod checkpoints;
 mod cluster;
 mod configuration;
+mod disposals;
 mod flame_graphs;
 mod jobs;
 mod logs;
@@ -17,8 +18,8 @@ mod vertices;
 mod view;
 
 pub use configuration::job_settings;
+pub(super) use disposals::Disposals;
 pub(super) use flame_graphs::FlameGraphs;
-pub(super) use operations::Disposals;
 pub(super) use shapes::shape_of;
 
 use super::http::{Entry, Failure};
@@ -93,6 +94,7 @@ fn local_path(path: String) -> String {
 pub(super) const ROUTES: &[&[Entry]] = &[
     cluster::ROUTES,
     operations::ROUTES,
+    disposals::ROUTES,
     checkpoints::ROUTES,
     flame_graphs::ROUTES,
     vertices::ROUTES,

@@ -1,7 +1,8 @@
 //! Forwards requests to the leader.
 
 use super::http::{
-    CALLER_ROLE, Caller, Entry, FORWARDED, Failure, IGNORED_SETTINGS, Permission, Refusal,
+    CALLER_NAME, CALLER_ROLE, Caller, Entry, FORWARDED, Failure, IGNORED_FIELDS, IGNORED_SETTINGS,
+    Permission, Refusal,
 };
 use super::state::Cluster;
 use actix_web::dev::{Payload, ServiceRequest};
@@ -11,6 +12,7 @@ use actix_web::{HttpMessage, HttpResponse, ResponseError};
 use futures_util::{StreamExt, stream};
 use std::io;
 use std::time::{Duration, Instant};
+use tidegate_actors::http::header_text;
 use tokio::sync::mpsc;
 
 /// The header of answers from a JobManager that doesn't lead, and so didn't handle the request.
@@ -68,16 +70,20 @@ pub(super) async fn read_body(
     Ok(Bytes::from(content))
 }
 
-/// Returns the permission of a request's first sender, for handlers whose rule depends on the content.
-pub(super) fn permission_of(request: &ServiceRequest, caller: &Caller) -> Permission {
+/// Returns the first sender of a request, for the history and for handlers whose rule depends on the content.
+pub(super) fn first_caller(request: &ServiceRequest, caller: &Caller) -> Caller {
     if !request.headers().contains_key(FORWARDED) {
-        return caller.may;
+        return caller.clone();
     }
 
-    // Older JobManagers name no role, and their callers may have had the lower one.
+    // Older JobManagers name neither. Their callers may have had the lower role.
+    let name = header_text(request, header::HeaderName::from_static(CALLER_NAME));
     let role = request.headers().get(CALLER_ROLE);
     let is_admin = role.is_some_and(|role| role == Permission::Manage.role());
-    if is_admin { Permission::Manage } else { Permission::Start }
+    Caller {
+        name: name.unwrap_or_default(),
+        may: if is_admin { Permission::Manage } else { Permission::Start },
+    }
 }
 
 /// Forwards a request to the leader, and returns its answer; `None` if this JobManager leads. Without a `body`, it streams that
@@ -221,8 +227,9 @@ async fn send(
         }
     }
 
-    if let Some(permission) = request.extensions().get::<Permission>() {
-        sent = sent.header(CALLER_ROLE, Permission::Manage.min(*permission).role());
+    if let Some(caller) = request.extensions().get::<Caller>() {
+        sent = sent.header(CALLER_ROLE, Permission::Manage.min(caller.may).role());
+        sent = sent.header(CALLER_NAME, &caller.name);
     }
 
     match sent.header(FORWARDED, "1").send().await {
@@ -237,7 +244,7 @@ async fn send(
 pub(super) fn relay(answer: reqwest::Response) -> HttpResponse {
     let status = StatusCode::from_u16(answer.status().as_u16());
     let mut response = HttpResponse::build(status.unwrap_or(StatusCode::BAD_GATEWAY));
-    for name in ["content-type", "retry-after", IGNORED_SETTINGS] {
+    for name in ["content-type", "retry-after", IGNORED_SETTINGS, IGNORED_FIELDS] {
         if let Some(value) = answer.headers().get(name) {
             response.insert_header((name, value.as_bytes()));
         }

@@ -11,7 +11,7 @@ pub(super) use draining::Drainer;
 use super::http::{Answer, Entry, Failure, routes};
 use super::jobs::orders::Orders;
 use super::state::{Cluster, Sessions};
-use super::taskmanagers::taskmanager_statuses;
+use super::taskmanagers::{taskmanager_statuses, wait_for_all_reports};
 use crate::actor::Mailbox;
 use crate::registry::{ClusterState, Command, Refused};
 use actix_web::HttpResponse;
@@ -19,11 +19,7 @@ use actix_web::web::{Data, Json};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::time::Duration;
 use tidegate_engine::clock::Clock;
-
-/// The longest wait of a new leader for the reports of TaskManagers.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) const ROUTES: &[Entry] = routes! {
     /// Changes the number of TaskManagers; the cluster starts and stops its own ones.
@@ -64,8 +60,7 @@ async fn resize(count: Json<u32>, orders: Data<Orders>) -> Answer {
     };
 
     // A new leader would count too few TaskManagers, and treat busy ones as idle.
-    let is_complete = |all: &_| cluster.replica.read(|state| has_all_reports(state, all));
-    let sessions = scheduler.wait_for_sessions(REPORT_TIMEOUT, is_complete).await?;
+    let sessions = wait_for_all_reports(cluster, scheduler).await?;
     let statuses = taskmanager_statuses(cluster, &sessions);
     let others =
         statuses.iter().filter(|status| status.instance.is_empty() && status.slots > 0).count()
@@ -107,13 +102,6 @@ async fn resize(count: Json<u32>, orders: Data<Orders>) -> Answer {
         }
     }
     Ok(HttpResponse::Ok().json(PoolSize { own, others }))
-}
-
-/// Returns `true` if all TaskManagers have reported or are lost.
-fn has_all_reports(state: &ClusterState, sessions: &Sessions) -> bool {
-    let mut taskmanagers = state.taskmanagers.iter();
-    state.keeps_history()
-        && taskmanagers.all(|(id, known)| known.lost.is_some() || sessions.report_of(id).is_some())
 }
 
 /// Returns the used slots of each instance that reports.

@@ -3,16 +3,16 @@
 pub(super) mod copies;
 pub(super) mod registration;
 
-use super::http::{Answer, Entry, Failure, routes};
+use super::http::{Answer, Caller, Entry, Failure, routes};
 use super::region_monitor::{Lead, RegionMonitor};
 use super::scheduler::log_decision;
 use super::state::Cluster;
 use crate::actor::Mailbox;
 use crate::raft::Unconfirmed;
 use crate::regions::{NO_REGIONS, RegionView, StatusDetails, Switch, status_without_regions};
-use crate::registry::{ClusterState, Command, RegionChange};
+use crate::registry::{ClusterState, Command, HistoryKind, RegionChange, Request};
 use actix_web::HttpResponse;
-use actix_web::web::{Data, Json, Path, Query};
+use actix_web::web::{Data, Json, Path, Query, ReqData};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use std::time::{Duration, Instant};
@@ -158,9 +158,12 @@ async fn switch(
     monitor: &Mailbox<RegionMonitor>,
     switch: Switch,
     region: String,
+    caller: &Caller,
 ) -> Answer {
     check_region(cluster, &region)?;
     check_version(cluster)?;
+    let request = Request::new(HistoryKind::Move, &caller.name, Clock::System.now().0)
+        .with_detail(region.clone());
 
     let command =
         read_with_reports(monitor, move |view, _| view.switch(switch, &region), Result::is_ok)
@@ -168,7 +171,7 @@ async fn switch(
             .map_err(Failure::Conflict)?;
 
     log_decision(&command);
-    cluster.change(command).await?;
+    cluster.carry_out(command.advanced_jobs().to_vec(), request, command).await?;
     Ok(HttpResponse::Ok().json(true))
 }
 
@@ -182,17 +185,19 @@ struct FailoverOptions {
 async fn failover(
     region: Path<String>,
     options: Query<FailoverOptions>,
+    caller: ReqData<Caller>,
     cluster: Data<Cluster>,
     monitor: Mailbox<RegionMonitor>,
 ) -> Answer {
     let order = if options.allow_repeats { Switch::FailoverWithRepeats } else { Switch::Failover };
-    switch(&cluster, &monitor, order, region.into_inner()).await
+    switch(&cluster, &monitor, order, region.into_inner(), &caller).await
 }
 
 async fn fail_back(
     region: Path<String>,
+    caller: ReqData<Caller>,
     cluster: Data<Cluster>,
     monitor: Mailbox<RegionMonitor>,
 ) -> Answer {
-    switch(&cluster, &monitor, Switch::FailBack, region.into_inner()).await
+    switch(&cluster, &monitor, Switch::FailBack, region.into_inner(), &caller).await
 }

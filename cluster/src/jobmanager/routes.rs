@@ -2,9 +2,11 @@
 //! routes.
 
 use super::http::{
-    ANONYMOUS, Audit, Content, Entry, FORWARDED, Guard, Permission, Refusal, part, routes,
+    ANONYMOUS, Audit, Content, Entry, FORWARDED, Failure, Fields, Guard, IGNORED_FIELDS,
+    IgnoredFields, Permission, Refusal, name_ignored, part, routes,
 };
-use super::jobs::{self, job_info, logs, rescale, sql, upgrade};
+use super::jobs::variables::Variables;
+use super::jobs::{self, job_info, logs, rescale, sql, state_backends, upgrade};
 use super::members::admission::JOIN_PATH;
 use super::programs::{self, program_keeper};
 use super::state::Cluster;
@@ -20,6 +22,8 @@ use actix_web::middleware::{Next, from_fn};
 use actix_web::web::{Bytes, ServiceConfig};
 use actix_web::{Error, HttpMessage, HttpRequest, HttpResponse, ResponseError, guard, web};
 use serde_json::{Map, Value};
+use std::cell::OnceCell;
+use std::rc::Rc;
 use tidegate_actors::http::end_stream_of_head;
 
 /// The route that describes all others, so it is part of the table itself.
@@ -47,6 +51,7 @@ pub(super) fn ours() -> impl Iterator<Item = &'static Entry> {
         jobs::routes::ROUTES,
         job_info::ROUTES,
         logs::ROUTES,
+        state_backends::ROUTES,
         history::ROUTES,
         program_keeper::ROUTES,
         pool::ROUTES,
@@ -92,12 +97,39 @@ fn resource(entry: &'static Entry, path: String) -> impl HttpServiceFactory {
         *asked == method || method == Method::GET && *asked == Method::HEAD
     };
 
+    let route = Rc::new(Route { entry, fields: OnceCell::new() });
     web::resource(path).guard(guard::fn_guard(fits)).route((entry.handler)(web::route())).wrap(
-        from_fn(move |request, next| async move {
-            let response = answer(entry, request, next).await?;
-            Ok::<_, Error>(as_described(entry, response).await)
+        from_fn(move |request, next| {
+            let route = route.clone();
+            async move {
+                let response = answer(&route, request, next).await?;
+                Ok::<_, Error>(as_described(entry, response).await)
+            }
         }),
     )
+}
+
+/// A route on one thread of the server.
+struct Route {
+    entry: &'static Entry,
+    fields: OnceCell<Fields>,
+}
+
+impl Route {
+    /// Returns the fields of a request that have no effect, or fails if one was meant to have one.
+    fn check_fields(&self, query: &str, body: &[u8]) -> Result<IgnoredFields, Failure> {
+        let entry = self.entry;
+        // Flink ignores unknown fields, and processes of the cluster may have a later version.
+        let is_for_people =
+            entry.path.starts_with("/tidegate/") && entry.needs < Permission::Internal;
+        if !is_for_people || query.is_empty() && body.is_empty() {
+            return Ok(IgnoredFields::default());
+        }
+
+        let fields = self.fields.get_or_init(|| Fields::new(entry, ours().chain(flink())));
+        let checked = fields.check(query, body);
+        checked.map_err(|reason| Failure::Invalid(format!("could not take the request: {reason}")))
+    }
 }
 
 /// Gives a failure the media type that the description promises, wherever it has arisen.
@@ -131,10 +163,11 @@ async fn unknown(request: HttpRequest) -> HttpResponse {
 
 /// Answers a request: checks its permission, forwards it if another JobManager leads, and writes changes to the audit log.
 async fn answer(
-    entry: &'static Entry,
+    route: &Route,
     mut request: ServiceRequest,
     next: Next<BoxBody>,
 ) -> Result<ServiceResponse<BoxBody>, Error> {
+    let entry = route.entry;
     let cluster = part::<Cluster>(request.request());
     let audit = part::<Audit>(request.request());
     let guard = part::<Guard>(request.request());
@@ -150,37 +183,17 @@ async fn answer(
             let caller = refusal.caller.clone();
             let response = request.into_response(HttpResponse::from(refusal));
             let caller = caller.as_deref().unwrap_or(ANONYMOUS);
-            audit.write(entry, caller, &response);
+            audit.write(entry, caller, &[], &response);
             return Ok(response);
         }
     };
 
-    let permission = forward::permission_of(&request, &caller);
-    request.extensions_mut().insert(permission);
-
-    let content = match entry.content {
-        Content::Program | Content::ProgramInForm => match programs::routes::check_length(&request)
-        {
-            Ok(()) => None,
-            Err(error) => return Ok(request.into_response(error.error_response())),
-        },
-        // These requests need no token, so their bodies must not use memory.
-        Content::Small if entry.needs == Permission::Nothing => Some(Bytes::new()),
-        Content::Small => match forward::read_body(&mut request, entry.needs).await {
-            Ok(content) => Some(content),
-            Err(refusal) => return Ok(request.into_response(HttpResponse::from(refusal))),
-        },
+    let first_caller = forward::first_caller(&request, &caller);
+    request.extensions_mut().insert(first_caller);
+    let content = match read_content(entry, &cluster, &mut request).await {
+        Ok(content) => content,
+        Err(refusal) => return Ok(request.into_response(refusal)),
     };
-
-    // Only the JobManager that receives the request directly sees the certificate.
-    if entry.path == JOIN_PATH
-        && !request.headers().contains_key(FORWARDED)
-        && !members::routes::asks_for_itself(&cluster, request.request(), content.as_deref())
-    {
-        let reason = "the certificate is not valid for the URL that it gives";
-        let refusal = Refusal::new(StatusCode::FORBIDDEN, reason);
-        return Ok(request.into_response(HttpResponse::from(refusal)));
-    }
 
     let forwarded = if entry.is_local {
         None
@@ -189,17 +202,68 @@ async fn answer(
     };
     let response = match forwarded {
         Some(response) => request.into_response(response),
-        None => {
-            // `read_body` has emptied the request.
-            if let Some(content) = content {
-                request.set_payload(content.into());
-            }
-            next.call(request).await?
-        }
+        None => handle(route, &cluster, request, content.clone(), next).await?,
     };
 
-    audit.write(entry, &caller.name, &response);
-    Ok(end_stream_of_head(response))
+    audit.write(entry, &caller.name, &content.unwrap_or_default(), &response);
+    Ok(tokens::end_with_token(cluster, end_stream_of_head(response)))
+}
+
+/// Returns the body of a request; `None` for a program, which its handler reads. Fails with the answer to a refused one.
+async fn read_content(
+    entry: &Entry,
+    cluster: &Cluster,
+    request: &mut ServiceRequest,
+) -> Result<Option<Bytes>, HttpResponse> {
+    let content = match entry.content {
+        Content::Program | Content::ProgramInForm => {
+            programs::routes::check_length(request).map_err(|error| error.error_response())?;
+            None
+        }
+        // These requests need no token, so their bodies must not use memory.
+        Content::Small if entry.needs == Permission::Nothing => Some(Bytes::new()),
+        Content::Small => Some(forward::read_body(request, entry.needs).await?),
+    };
+
+    // Only the JobManager that receives the request directly sees the certificate.
+    if entry.path == JOIN_PATH
+        && !request.headers().contains_key(FORWARDED)
+        && !members::routes::asks_for_itself(cluster, request.request(), content.as_deref())
+    {
+        let reason = "the certificate is not valid for the URL that it gives";
+        return Err(Refusal::new(StatusCode::FORBIDDEN, reason).into());
+    }
+    Ok(content)
+}
+
+/// Runs the handler of a request that is for this JobManager.
+async fn handle(
+    route: &Route,
+    cluster: &Cluster,
+    mut request: ServiceRequest,
+    content: Option<Bytes>,
+    next: Next<BoxBody>,
+) -> Result<ServiceResponse<BoxBody>, Error> {
+    let ignored =
+        match route.check_fields(request.query_string(), content.as_deref().unwrap_or_default()) {
+            Ok(ignored) => ignored,
+            Err(failure) => return Ok(request.into_response(failure.error_response())),
+        };
+    let names = ignored.0.join(", ");
+    request.extensions_mut().insert(ignored);
+    // `read_body` has emptied the request.
+    if let Some(content) = content {
+        request.set_payload(content.into());
+    }
+
+    let variables =
+        cluster.replica.read(|state| Variables::of_request(state, route.entry, request.request()));
+    let mut response = next.call(request).await?;
+    if !names.is_empty() {
+        tracing::info!(route = route.entry.path, "ignoring unknown fields of a request: {names}");
+        name_ignored(response.headers_mut(), IGNORED_FIELDS, &names);
+    }
+    Ok(variables.hide_in(response).await)
 }
 
 #[cfg(test)]

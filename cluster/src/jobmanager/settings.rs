@@ -38,6 +38,8 @@ pub struct JobManagerSettings {
     pub accept_programs: bool,
     /// `true` if the role `submit` may start new SQL scripts.
     pub submit_starts_sql: bool,
+    /// The origins under which a proxy serves its pages, such as `https://tidegate.example.com`.
+    pub allowed_origins: Vec<String>,
     /// The time without a report after which a TaskManager counts as lost.
     pub taskmanager_timeout: Duration,
     /// The time for which the cluster state keeps jobs that have ended.

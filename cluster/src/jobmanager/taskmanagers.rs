@@ -1,15 +1,21 @@
 //! The TaskManagers with their free slots.
 
 use super::http::{Entry, routes};
+use super::scheduler::Scheduler;
 use super::scheduler::has_live_master;
 use super::state::{Cluster, Sessions};
+use crate::actor::{Busy, Mailbox};
 use actix_web::HttpResponse;
 use actix_web::web::Data;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::net::IpAddr;
+use std::time::Duration;
 use tidegate_actors::memory_use::MemoryParts;
+
+/// The longest wait of a new leader for the reports of the TaskManagers.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) const ROUTES: &[Entry] = routes! {
     /// Lists the TaskManagers.
@@ -51,6 +57,22 @@ pub struct TaskManagerStatus {
     /// The region that it reports, if any.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub region: String,
+}
+
+/// Returns the reports once all TaskManagers have reported or are lost. A new leader has none at first.
+pub(super) async fn wait_for_all_reports(
+    cluster: &Cluster,
+    scheduler: &Mailbox<Scheduler>,
+) -> Result<Sessions, Busy> {
+    let is_complete = |sessions: &Sessions| {
+        cluster.replica.read(|state| {
+            let mut taskmanagers = state.taskmanagers.iter();
+            state.keeps_history()
+                && taskmanagers
+                    .all(|(id, known)| known.lost.is_some() || sessions.report_of(id).is_some())
+        })
+    };
+    scheduler.wait_for_sessions(REPORT_TIMEOUT, is_complete).await
 }
 
 /// Returns the TaskManagers that report, sorted by id.

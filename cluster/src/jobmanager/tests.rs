@@ -128,6 +128,7 @@ impl Setup {
             must_authenticate: false,
             accept_programs: false,
             submit_starts_sql: false,
+            allowed_origins: Vec::new(),
             taskmanager_timeout: TIMEOUT,
             job_retention: day,
             log_retention: LogRetention { age: day, bytes: 1 << 20 },

@@ -1,17 +1,27 @@
 //! The tokens of users and programs. The cluster state only has their hashes.
 
-use super::http::{Answer, Entry, Failure, hash_of, routes};
+use super::http::{Answer, Entry, Failure, hash_of, hash_of_token, routes};
 use super::state::Cluster;
 use crate::registry::{Command, Role, Token};
 use actix_web::HttpResponse;
+use actix_web::body::{BodyStream, BoxBody, MessageBody};
+use actix_web::dev::ServiceResponse;
+use actix_web::http::header;
 use actix_web::web::{Data, Json, Path};
+use futures_util::{StreamExt, stream};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use std::pin::Pin;
+use std::time::Duration;
 use tidegate_actors::cluster_client::new_secret;
+use tidegate_actors::http::has_token;
 use tidegate_engine::clock::Clock;
 
 /// The longest name of a token.
 const MAX_NAME_BYTES: usize = 100;
+
+/// The time between two checks whether the token of a stream still exists.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) const ROUTES: &[Entry] = routes! {
     /// Lists the tokens.
@@ -39,6 +49,31 @@ pub(super) fn find(cluster: &Cluster, hash: &str) -> Option<(String, Role)> {
     cluster.replica.read(|state| {
         let (name, token) = state.tokens.iter().find(|(_, token)| token.hash == hash)?;
         Some((name.clone(), token.role))
+    })
+}
+
+/// Ends a stream of events once the token of its request is removed.
+pub(super) fn end_with_token(
+    cluster: Data<Cluster>,
+    response: ServiceResponse<BoxBody>,
+) -> ServiceResponse<BoxBody> {
+    let kind = response.headers().get(header::CONTENT_TYPE);
+    let given = response.request().headers().get(header::AUTHORIZATION);
+    let given = given.filter(|_| kind.is_some_and(|kind| kind == "text/event-stream"));
+    let Some(given) = given.and_then(|given| given.to_str().ok()) else { return response };
+    if has_token(given.as_bytes(), &cluster.settings.token) {
+        return response;
+    }
+
+    let hash = hash_of_token(given);
+    let removed = async move {
+        while find(&cluster, &hash).is_some() {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+    };
+    response.map_body(|_, mut body| {
+        let pieces = stream::poll_fn(move |context| Pin::new(&mut body).poll_next(context));
+        BoxBody::new(BodyStream::new(pieces.take_until(removed)))
     })
 }
 

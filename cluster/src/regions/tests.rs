@@ -113,10 +113,11 @@ impl Leader {
     /// Returns the report of a master that runs, and has carried out all orders.
     pub fn report(&self, job: &str) -> Command {
         let record = &self.cluster_state.jobs[job];
-        let answers = record
-            .orders
-            .iter()
-            .map(|known| OrderAnswer { id: known.order.id.clone(), result: Ok(String::new()) });
+        let answers = record.orders.iter().map(|known| OrderAnswer {
+            id: known.order.id.clone(),
+            result: Ok(String::new()),
+            bytes: None,
+        });
         Command::Report {
             job: job.to_owned(),
             run: record.run,

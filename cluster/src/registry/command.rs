@@ -2,7 +2,7 @@
 
 use super::job::Lineage;
 use super::{
-    Activation, Eviction, HandoverChange, Member, Program, RegionChange, Token, WorkerSite,
+    Activation, Eviction, HandoverChange, Member, Program, RegionChange, Request, Token, WorkerSite,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -361,9 +361,44 @@ pub enum Command {
         /// The newest released checkpoint. If a copy has released another one meanwhile, the command is rejected.
         released: u64,
     },
+    /// Applies another command, and enters its request into the history of its jobs. A repeated request changes nothing, and
+    /// another one with the same id is rejected. This and the next command need a cluster state that
+    /// [knows requests](super::ClusterState::knows_requests).
+    Request {
+        /// The ids of the jobs.
+        jobs: Vec<String>,
+        /// The entry for their histories.
+        request: Box<Request>,
+        /// The change that was requested.
+        command: Box<Command>,
+    },
+    /// Records that a savepoint was deleted. Sent when a JobManager has deleted it for a user.
+    RecordDisposal {
+        /// The id of the job that has taken it.
+        job: String,
+        /// Its location in the job's list.
+        location: String,
+    },
 }
 
 impl Command {
+    /// Returns the jobs whose requests may get their results by this command.
+    pub(crate) fn advanced_jobs(&self) -> &[String] {
+        match self {
+            Command::Request { jobs, .. } | Command::MoveJobs { jobs, .. } => jobs,
+            Command::Submit { job, .. }
+            | Command::Continue { job, .. }
+            | Command::Begin { job, .. }
+            | Command::Report { job, .. }
+            | Command::Rescale { job, .. }
+            | Command::Complete { job, .. }
+            | Command::End { job, .. }
+            | Command::Order { job, .. }
+            | Command::Handover { job, .. } => std::slice::from_ref(job),
+            _ => &[],
+        }
+    }
+
     /// Returns the command that replaces a run by one with the size of `spec`.
     pub(crate) fn rescale(job: &str, run: u64, spec: &JobSpec) -> Self {
         let JobSpec { parallelism, slots, subtasks, .. } = spec.clone();
@@ -389,6 +424,9 @@ pub enum Refused {
     /// Another token has this name.
     #[error("token '{0}' exists already; remove it first, or choose another name")]
     UsedName(String),
+    /// Another request has had this id.
+    #[error("could not take the request: {0} is the id of another one; choose a new id")]
+    UsedId(String),
     /// The number of TaskManagers has changed since the command was made.
     #[error("somebody else has changed the number of TaskManagers; try again")]
     Resized,

@@ -3,6 +3,9 @@
 //! The cluster state switches runs only from its newest checkpoint, and rejects the previous run's checkpoints from then
 //! on. Output of the new run is invisible until the cluster state has its first checkpoint, so until then the job can go
 //! back.
+//!
+//! A job that keeps restarting has no run that could hand over. Its handover begins with the switch, and the next run takes the
+//! place of the present one.
 
 use super::{ClusterState, JobRecord, Refused, WorkerSite};
 use serde::{Deserialize, Serialize};
@@ -52,6 +55,9 @@ pub struct Handover {
     pub requested: i64,
     /// Time at which the step began.
     pub since: i64,
+    /// `true` if the next run replaces the present one, instead of starting beside it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_in_place: bool,
 }
 
 /// The processes of a run that waits for the switch.
@@ -67,7 +73,7 @@ pub struct NextRun {
     pub address: Option<SocketAddr>,
 }
 
-/// A change of a job's handover. All but the first name the next run, and have no effect on another handover.
+/// A change of a job's handover. All but the first two name the next run, and have no effect on another handover.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HandoverChange {
     /// Starts a handover, unless the job has had one with this id.
@@ -76,6 +82,16 @@ pub enum HandoverChange {
         id: String,
         /// The present run.
         run: u64,
+        /// The program and parallelism of the next run.
+        spec: Box<JobSpec>,
+        /// The user's choices.
+        options: HandoverOptions,
+    },
+    /// Starts a handover that ends the present run at once. The next one starts from the newest checkpoint. It always comes in a
+    /// [`Command::Request`](super::Command::Request), which recognizes its repetition.
+    Replace {
+        /// The id that the client has chosen.
+        id: String,
         /// The program and parallelism of the next run.
         spec: Box<JobSpec>,
         /// The user's choices.
@@ -124,6 +140,11 @@ impl Handovers {
         self.current.as_ref().is_some_and(|current| current.switched_at().is_some())
     }
 
+    /// Returns `true` if a handover in place has ended the previous run, and this is the one that follows.
+    pub(crate) fn waits_for_run(&self, run: u64) -> bool {
+        self.current.as_ref().is_some_and(|current| current.is_in_place && current.run == run)
+    }
+
     /// Returns the workers that wait for the switch.
     pub fn next_workers(&self) -> &[WorkerSite] {
         let next = self.current.as_ref().and_then(|current| current.next.as_ref());
@@ -168,6 +189,12 @@ impl JobRecord {
         self.run.max(self.handovers.last_run) + 1
     }
 
+    /// Returns the job's program, the other one of its handover, and the one before its latest upgrade.
+    pub(crate) fn versions(&self) -> impl Iterator<Item = &JobSpec> {
+        let current = self.handovers.current.iter().map(|current| &current.spec);
+        [&self.spec].into_iter().chain(current).chain(self.handovers.previous.as_deref())
+    }
+
     /// Returns the programs that the job runs, or may go to.
     pub fn artifacts(&self) -> impl Iterator<Item = &String> {
         let current = self.handovers.current.iter().map(|current| &current.spec);
@@ -204,8 +231,28 @@ impl JobRecord {
             step: HandoverStep::Start,
             requested: at,
             since: at,
+            is_in_place: false,
         }));
         Ok(())
+    }
+
+    /// Switches to the program of a handover that has just been prepared, without waiting for a checkpoint.
+    fn switch_in_place(&mut self, at: i64) {
+        let Some(mut current) = self.handovers.current.take() else { return };
+        let checkpoint = self.newest_checkpoint();
+        std::mem::swap(&mut self.spec, &mut current.spec);
+        self.restart_from(checkpoint, at);
+        self.placement.upgrade_after(checkpoint);
+
+        // The failures of the previous program must neither delay nor end the new one.
+        self.quick_losses = 0;
+        self.crashes.count = 0;
+        self.forget_restarts_in_a_row();
+
+        current.run = self.next_run();
+        current.step = HandoverStep::Switched(checkpoint);
+        current.is_in_place = true;
+        self.handovers.current = Some(current);
     }
 
     fn advance_handover(&mut self, step: HandoverStep, at: i64, notices: &str) {
@@ -285,9 +332,14 @@ impl JobRecord {
             self.spec = ended.spec;
         }
         self.add_loss(format!("rolled back to checkpoint {checkpoint}: {reason}"), at);
+        self.restart_from(checkpoint, at);
+    }
+
+    /// Ends the present run, and lets the scheduler start another one from this checkpoint.
+    fn restart_from(&mut self, checkpoint: u64, at: i64) {
         self.handovers.resume_at = Some(checkpoint);
 
-        // A run without processes fences the failed one at once, although the next may have to wait for slots.
+        // A run without processes fences the present one at once, although the next may have to wait for slots.
         self.run = self.next_run();
         self.is_replaced = true;
         self.earlier_attempts += take(&mut self.attempt);
@@ -321,6 +373,10 @@ impl ClusterState {
                     return Err(Refused::OtherRun(run));
                 }
                 record.prepare_handover(id, *spec, options, at)?;
+            }
+            (HandoverChange::Replace { id, spec, options }, _) => {
+                record.prepare_handover(id, *spec, options, at)?;
+                record.switch_in_place(at);
             }
             (HandoverChange::Assign(run, next), Some(current))
                 if current.run == run && current.switched_at().is_none() =>

@@ -1,11 +1,13 @@
 //! A job in the cluster state.
 
-use super::{Handovers, Placement, Refused};
+use super::{Handovers, JobHistory, Placement, Refused};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use tidegate_actors::cluster_client::{
-    CheckpointEntry, JobEnd, JobOrder, JobSpec, MasterReport, OrderAction, ScalingDecision,
+    CheckpointEntry, JobEnd, JobOrder, JobSpec, MasterReport, OrderAction, OrderAnswer,
+    ScalingDecision,
 };
 use tidegate_actors::journal::{JobRestart, JobStatus};
 use tidegate_actors::remote::WorkerCall;
@@ -157,6 +159,9 @@ pub struct JobRecord {
     /// The jobs that this one continues.
     #[serde(default, skip_serializing_if = "Lineage::is_unused")]
     pub lineage: Lineage,
+    /// Its requests, restarts and savepoints; `None` until all JobManagers keep those. Each report of a master clones the record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<Arc<JobHistory>>,
 }
 
 /// Returns `true` if `cause` is the eviction that `symptom` has seen as a lost process. Either may be recorded first.
@@ -196,6 +201,7 @@ impl JobRecord {
             handovers: Handovers::default(),
             decisions: Vec::new(),
             lineage: Lineage::default(),
+            history: None,
         }
     }
 
@@ -221,6 +227,11 @@ impl JobRecord {
             return;
         }
 
+        let symptom = self.restarts.iter().find(|known| explains(&restart, known)).cloned();
+        if let Some(history) = self.history_mut() {
+            history.add_restart(&restart, symptom.as_ref());
+        }
+
         self.restarts.retain(|known| !explains(&restart, known));
         self.restarts.push(restart);
         let surplus = self.restarts.len().saturating_sub(MAX_RESTARTS);
@@ -243,6 +254,28 @@ impl JobRecord {
         (self.began..self.began + delay).contains(&now)
     }
 
+    /// Returns `true` if the job is in a loop of restarts, or waits for a restart. It can take no checkpoint for a handover then.
+    pub(crate) fn keeps_restarting(&self, now: i64) -> bool {
+        let in_a_row = self.history.as_ref().map_or(0, |history| history.restarts_in_a_row);
+        match self.status {
+            JobStatus::Restarting => true,
+            JobStatus::Initializing => in_a_row > 0,
+            // An attempt runs for a moment before it fails.
+            _ => {
+                in_a_row > 1
+                    && self.restarts.last().is_some_and(|last| now - last.at < QUICK_LOSS_MS)
+            }
+        }
+    }
+
+    pub(super) fn forget_restarts_in_a_row(&mut self) {
+        // Most checkpoints must not copy the history.
+        if let Some(history) = self.history.as_mut().filter(|history| history.restarts_in_a_row > 0)
+        {
+            Arc::make_mut(history).restarts_in_a_row = 0;
+        }
+    }
+
     /// Returns `true` if the job was stopped with a savepoint. Then only the last output of its sinks may be missing. A drained
     /// job has read all of its input, and ends automatically.
     pub fn has_stopped(&self) -> bool {
@@ -260,7 +293,9 @@ impl JobRecord {
         workers: Vec<WorkerSite>,
         at: i64,
     ) {
-        self.handovers.interrupt("the job has restarted");
+        if !self.handovers.waits_for_run(run) {
+            self.handovers.interrupt("the job has restarted");
+        }
 
         let is_replaced = std::mem::take(&mut self.is_replaced);
         // The master of a rescaled job was not lost.
@@ -299,10 +334,20 @@ impl JobRecord {
         }
 
         for answer in report.answers {
-            if let Some(known) = self.orders.iter_mut().find(|known| known.order.id == answer.id) {
-                // The master repeats an answer until it is recorded.
-                known.answer.get_or_insert(answer.result);
-            }
+            self.add_answer(answer, at);
+        }
+    }
+
+    fn add_answer(&mut self, OrderAnswer { id, result, bytes }: OrderAnswer, at: i64) {
+        // The master repeats an answer until it is recorded.
+        let is_open = |known: &&mut OrderRecord| known.order.id == id && known.answer.is_none();
+        let Some(known) = self.orders.iter_mut().find(is_open) else { return };
+        known.answer = Some(result.clone());
+
+        if known.order.action.takes_savepoint()
+            && let Ok(location) = result
+        {
+            self.add_savepoint(&location, bytes, at);
         }
     }
 
@@ -322,6 +367,7 @@ impl JobRecord {
             let excess = self.checkpoints.len().saturating_sub(MAX_CHECKPOINTS);
             self.checkpoints.drain(..excess);
             self.crashes.count = 0;
+            self.forget_restarts_in_a_row();
             self.placement.restore_from = None;
             self.finish_handover();
         }
@@ -362,6 +408,10 @@ impl JobRecord {
         self.address = None;
         self.call = None;
         self.waits = None;
+
+        if let Some(location) = self.unanswered_stop() {
+            self.add_savepoint(&location, None, at);
+        }
     }
 
     pub(super) fn set_status(&mut self, status: JobStatus, at: i64) {

@@ -11,8 +11,8 @@ use super::arguments::{restore_location, restoring};
 use super::command::{Command, Refused};
 use super::job::{JobRecord, Lineage};
 use super::saved_state::NoState;
+use super::savepoints::absolute;
 use std::path::{Path, PathBuf};
-use tidegate_actors::checkpoint_storage::Location;
 use tidegate_actors::cluster_client::JobSpec;
 
 type Job<'a> = (&'a String, &'a JobRecord);
@@ -238,20 +238,13 @@ fn order(job: &JobRecord) -> (u64, Option<i64>) {
 /// Returns `true` if a job has taken the checkpoint or savepoint at this location.
 fn has_saved((id, job): Job<'_>, location: &Path) -> bool {
     let folder = location.parent().and_then(Path::file_name).unwrap_or_default();
-    let mut known = job.savepoints().map(|(_, saved)| saved).chain(job.checkpoint_location());
+    let savepoints = job.savepoints();
+    let mut known =
+        savepoints.iter().map(|saved| &*saved.location).chain(job.checkpoint_location());
     folder.to_string_lossy().starts_with(id)
-        || known.any(|saved| comparable(&job.spec, saved) == location)
+        || known.any(|saved| absolute(&job.spec, saved) == location)
 }
 
 fn start_location(spec: &JobSpec) -> Option<PathBuf> {
-    restore_location(&spec.arguments).map(|location| comparable(spec, location))
-}
-
-/// Returns one spelling of a location in a job's arguments or reports.
-fn comparable(spec: &JobSpec, location: &str) -> PathBuf {
-    match Location::parse(location.as_ref()) {
-        Ok(Location::Local(path)) => Path::new(&spec.folder).join(path),
-        Ok(Location::Bucket(url)) => url.into(),
-        Err(_) => location.into(),
-    }
+    restore_location(&spec.arguments).map(|location| absolute(spec, location))
 }

@@ -105,6 +105,10 @@ impl JobRecord {
 
     /// Starts the next epoch, in another region.
     fn enter_region(&mut self, change: RegionMove) {
+        if let Some(history) = self.history_mut() {
+            history.add_move(&change);
+        }
+
         let placement = &mut self.placement;
         placement.restore_from = placement.copies.remove(&change.to);
         if let Some(copy) = &placement.restore_from {

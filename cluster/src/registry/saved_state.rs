@@ -2,6 +2,7 @@
 
 use super::arguments::restore_location;
 use super::job::JobRecord;
+use super::savepoints::is_savepoint;
 use tidegate_actors::cluster_client::OrderAction;
 use tidegate_actors::journal::JobStatus;
 
@@ -18,19 +19,11 @@ pub(crate) enum NoState {
     Drained,
     #[error("has deleted its checkpoints, because {RETENTION} is {0}")]
     Deleted(String),
+    #[error("has ended with the savepoint {0}, which was deleted; submit its program again")]
+    Disposed(String),
 }
 
 impl JobRecord {
-    /// Returns the savepoints that users have requested, oldest first, each with its order.
-    pub(crate) fn savepoints(&self) -> impl DoubleEndedIterator<Item = (&OrderAction, &str)> {
-        self.orders.iter().filter_map(|known| {
-            let action = &known.order.action;
-            let location = known.answer.as_ref()?.as_ref().ok()?;
-            let saves = matches!(action, OrderAction::Savepoint { .. } | OrderAction::Stop { .. });
-            saves.then_some((action, location.as_str()))
-        })
-    }
-
     /// Returns the location of the newest checkpoint. A run that starts without one records the number 0.
     pub(crate) fn checkpoint_location(&self) -> Option<&str> {
         let newest = self.checkpoints.last().filter(|newest| newest.id > 0)?;
@@ -44,11 +37,22 @@ impl JobRecord {
 
     /// Returns the location from which a job that has ended resumes.
     pub(super) fn resume_location(&self) -> Result<&str, NoState> {
+        let location = self.last_state()?;
+        match self.find_savepoint(location) {
+            Some(savepoint) if savepoint.is_deleted => Err(NoState::Disposed(savepoint.location)),
+            _ => Ok(location),
+        }
+    }
+
+    fn last_state(&self) -> Result<&str, NoState> {
         let stop =
-            self.savepoints().rfind(|(action, _)| matches!(action, OrderAction::Stop { .. }));
+            self.orders.iter().rev().find_map(|known| match (&known.order.action, &known.answer) {
+                (OrderAction::Stop { drain, .. }, Some(Ok(location))) => Some((*drain, location)),
+                _ => None,
+            });
         match stop {
-            Some((OrderAction::Stop { drain: true, .. }, _)) => return Err(NoState::Drained),
-            Some((_, location)) => return Ok(location),
+            Some((true, _)) => return Err(NoState::Drained),
+            Some((false, location)) => return Ok(location),
             None => {}
         }
 
@@ -70,8 +74,4 @@ impl JobRecord {
             _ => Ok(()),
         }
     }
-}
-
-fn is_savepoint(location: &str) -> bool {
-    location.rsplit('/').next().is_some_and(|name| name.starts_with("savepoint-"))
 }

@@ -2,6 +2,7 @@
 
 pub mod connectors;
 mod gap;
+mod history;
 mod kills;
 mod operators;
 mod released;

@@ -9,8 +9,8 @@ use rustix::process::Signal;
 use tidegate::actors::cluster_client::JobReport;
 
 /// The version that this program understands, and a later one.
-pub(super) const PRESENT: &str = "6";
-const NEWER: &str = "7";
+pub(super) const PRESENT: &str = "7";
+const NEWER: &str = "8";
 
 /// Ends a JobManager, and starts it as a program of some version.
 fn replace(cluster: &Cluster, jobmanager: u16, version: &str) -> Ended {
@@ -35,14 +35,14 @@ fn versions(cluster: &Cluster) -> Vec<u64> {
 fn jobmanagers_are_upgraded_one_by_one_and_go_back_until_the_last_one_is() {
     let cluster = Cluster::start([""; 0]);
     let job = Flights::submit(&cluster, &[]).flows();
-    until("they know each other's version", || versions(&cluster) == [6, 6, 6]);
+    until("they know each other's version", || versions(&cluster) == [7, 7, 7]);
     for (jobmanager, version) in [(1, NEWER), (2, NEWER), (1, PRESENT), (1, NEWER)] {
         let started = replace(&cluster, jobmanager, version);
         assert_eq!(started.code, Some(0), "{started:#?}");
-        assert_eq!(versions(&cluster), [6, 6, 6], "one is older");
+        assert_eq!(versions(&cluster), [7, 7, 7], "one is older");
     }
     assert_eq!(replace(&cluster, 3, NEWER).code, Some(0));
-    until("the record has the new version", || versions(&cluster) == [7, 7, 7]);
+    until("the record has the new version", || versions(&cluster) == [8, 8, 8]);
     let refused = replace(&cluster, 2, PRESENT);
     let why = "the cluster was upgraded; start its JobManagers with the newer program";
     assert!(refused.code == Some(1) && refused.stderr.contains(why), "{refused:#?}");

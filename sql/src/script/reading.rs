@@ -1,6 +1,6 @@
 //! Takes the statements of a script in turn. It goes on after a mistake, so that all are reported at once.
 
-use super::{Extensions, Script, Target, WrittenQuery};
+use super::{Extensions, Script, Target, WrittenQuery, variables};
 use crate::catalog::Catalog;
 use crate::functions::Functions;
 use crate::options::{Options, Setting};
@@ -23,16 +23,21 @@ impl Script {
             Catalog::new(Functions::built_in(script.settings.zone).and(functions), connectors);
         tables.into_iter().try_for_each(|table| script.catalog.add(table))?;
 
+        let given = variables::given();
         let mut undeclared = Vec::new();
         for statement in statements.iter().filter(|statement| statement.purpose() != Purpose::Sets)
         {
+            let earlier_variables = script.variables.len();
             let applied = script.read_statement(statement);
             let warnings = std::mem::take(script.catalog.warnings());
             if !statement.has_run {
                 script.warnings.extend(warnings.into_iter().chain(statement.warnings()));
             }
 
-            let Err(problem) = applied else { continue };
+            let Err(problem) = applied else {
+                script.check_variables(statement, &given, earlier_variables);
+                continue;
+            };
             let is_consequence =
                 problem.word.as_ref().is_some_and(|word| undeclared.contains(word));
             if !is_consequence {
@@ -193,9 +198,13 @@ impl Script {
             Content::Table(_, Some(_)) if may_exist && self.catalog.has(&name) => {
                 refuse!("'{}' exists already; write to it with INSERT INTO", name.join("."))
             }
-            Content::Table(..) | Content::View(..) if may_exist && self.catalog.has(&name) => {
+            Content::Table(mut definition, _) if may_exist && self.catalog.has(&name) => {
+                // Its variables need no values, but they stand in options.
+                let used = definition.options.iter_mut().filter_map(|option| option.expand().ok());
+                self.variables.extend(used.flatten());
                 Ok(())
             }
+            Content::View(..) if may_exist && self.catalog.has(&name) => Ok(()),
             Content::Table(definition, query) => {
                 self.create_table(&name, *definition, query, statement)
             }

@@ -2,6 +2,7 @@
 
 mod args;
 mod handovers;
+mod history;
 #[cfg(feature = "cluster")]
 mod init;
 mod job_summary;
@@ -26,6 +27,7 @@ pub use args::{
     RunArgs, SavepointArgs, ScaleArgs, ScalingArgs, StopArgs, TokenCommand, UpgradeArgs,
 };
 pub(crate) use handovers::{rescale, upgrade};
+pub(crate) use history::{history, savepoints};
 pub(crate) use jobs::{cancel, checkpoint, list, logs, resume, savepoint, stop};
 pub(crate) use members::members;
 pub(crate) use program::info;

@@ -58,6 +58,10 @@ enum Command {
     Resume(cluster::JobArgs),
     /// Take a savepoint while the job keeps running
     Savepoint(cluster::SavepointArgs),
+    /// List the savepoints of a job, with their times and sizes
+    Savepoints(cluster::JobArgs),
+    /// List the upgrades, rescales, savepoints and restarts of a job, with who has ordered them and their results
+    History(cluster::JobArgs),
     /// Change the parallelism of a job while it keeps running
     Rescale(cluster::RescaleArgs),
     /// Replace the program of a job while it keeps running, and go back if the new one fails
@@ -154,6 +158,8 @@ fn main() -> ExitCode {
         Command::Stop(arguments) => end(cluster::stop(&arguments)),
         Command::Resume(arguments) => end(cluster::resume(&arguments)),
         Command::Savepoint(arguments) => end(cluster::savepoint(&arguments)),
+        Command::Savepoints(arguments) => end(cluster::savepoints(&arguments)),
+        Command::History(arguments) => end(cluster::history(&arguments)),
         Command::Rescale(arguments) => end(cluster::rescale(&arguments)),
         Command::Upgrade(arguments) => end(cluster::upgrade(&arguments)),
         Command::Scale(arguments) => end(cluster::scale(&arguments)),

@@ -1,8 +1,7 @@
 //! Carries out the orders of users to a running job: savepoints, checkpoints, stops and cancellations.
 
 use super::MasterRole;
-use crate::checkpoint_storage::CheckpointLocation;
-use crate::checkpoint_storage::open_below;
+use crate::checkpoint_storage::{CheckpointLocation, Location, open_below};
 use crate::cluster_client::{JobOrder, OrderAction, OrderAnswer};
 use crate::execution::attempt::JobControl;
 use crate::monitoring::journal::JobStatus;
@@ -40,7 +39,7 @@ impl Results {
     }
 
     fn add(&self, id: String, result: Result<String, String>) {
-        self.lock().push(OrderAnswer { id, result });
+        self.lock().push(OrderAnswer { id, result, bytes: None });
     }
 }
 
@@ -116,19 +115,37 @@ impl Orders {
         };
 
         let control = self.control.clone();
-        self.run_in_thread(id, move || control.savepoint(kind, location));
+        let board = self.telemetry.checkpoints.clone();
+        self.run_in_thread(id, move || {
+            let location = control.savepoint(kind, location)?;
+            let mut history = board.latest().history.into_iter();
+            let taken = history.find(|taken| taken.external_path.as_ref() == Some(&location));
+
+            // Users and JobManagers have other working directories than the job.
+            let absolute = Location::parse(location.as_ref()).map(Location::into_absolute);
+            Ok((absolute.unwrap_or(location), taken.map(|taken| taken.state_size)))
+        });
     }
 
-    /// Runs `work` on a separate thread, and adds its result.
+    /// Runs `work` on a separate thread, and adds its result, which may have the size of a savepoint.
     fn run_in_thread(
         &self,
         id: String,
-        work: impl FnOnce() -> Result<String, String> + Send + 'static,
+        work: impl FnOnce() -> Result<(String, Option<u64>), String> + Send + 'static,
     ) {
         let results = self.results.clone();
         let order = id.clone();
         let thread = thread::Builder::new().name("tidegate-order".into());
-        if let Err(error) = thread.spawn(move || results.add(order, work())) {
+        let spawned = thread.spawn(move || {
+            let result = work();
+            let bytes = result.as_ref().ok().and_then(|(_, bytes)| *bytes);
+            results.lock().push(OrderAnswer {
+                id: order,
+                result: result.map(|(text, _)| text),
+                bytes,
+            });
+        });
+        if let Err(error) = spawned {
             let reason = format!("could not start a thread: {error}");
             self.results.add(id, Err(reason));
         }
@@ -151,7 +168,9 @@ impl Orders {
                 let newer = history.iter().rev().filter(|c| Some(c.id) > newest);
                 for checkpoint in newer {
                     match (checkpoint.status, &checkpoint.failure_message) {
-                        (CheckpointStatus::Completed, _) => return Ok(checkpoint.id.0.to_string()),
+                        (CheckpointStatus::Completed, _) => {
+                            return Ok((checkpoint.id.0.to_string(), None));
+                        }
                         (CheckpointStatus::Failed, Some(reason)) => return Err(reason.clone()),
                         _ => {}
                     }

@@ -174,6 +174,7 @@ impl StateCoordinator {
                 .flat_map(|backend| backend.databases())
                 .collect()
         };
+        samples.push(sample(&[], "databases", databases.len() as f64));
         let logs = databases.iter().map(|database| database.log_bytes.load(Relaxed));
         samples.push(sample(&[], "log_bytes", logs.sum::<u64>() as f64));
         samples.extend(TICKERS.map(|(name, ticker)| {

@@ -46,9 +46,19 @@ const SETTINGS: &[(&str, &[&str], Form)] = &[
     ("state.backend.rocksdb.localdir", &[], Form::Folder),
 ];
 
+/// The settings that programs from before version 0.2 refuse.
+const LATER_SETTINGS: [&str; 6] = [
+    "pipeline.max-dead-letters",
+    "state.backend.rocksdb.writebuffer.size",
+    "state.backend.rocksdb.block.blocksize",
+    "state.backend.rocksdb.block.cache-size",
+    "state.backend.rocksdb.bloom-filter.bits-per-key",
+    "state.backend.rocksdb.column-families",
+];
+
 /// Returns the names of the settings that a client can set for a job on a cluster.
 pub fn job_settings() -> impl Iterator<Item = &'static str> {
-    SETTINGS.iter().map(|(name, ..)| *name).chain([RESTART_STRATEGY])
+    SETTINGS.iter().map(|(name, ..)| *name).chain([RESTART_STRATEGY]).chain(LATER_SETTINGS)
 }
 
 /// The name of the restart strategy, which consists of several settings in Flink.
@@ -93,6 +103,9 @@ impl JobConfiguration {
                 settings.insert(*name, normalize_value(name, value, *form)?);
             }
         }
+        settings.extend(
+            LATER_SETTINGS.into_iter().filter_map(|name| Some((name, given.remove(name)?))),
+        );
         if let Some(strategy) = restart_strategy(&mut given)? {
             settings.insert(RESTART_STRATEGY, strategy);
         }
@@ -107,6 +120,17 @@ impl JobConfiguration {
             allow: first(ALLOW).map(|text| text.eq_ignore_ascii_case("true")),
             ignored: given.into_keys().collect(),
         })
+    }
+
+    /// Ignores the later settings if a program's `refusal` names one of them. Returns `true` if so.
+    pub fn ignore_later_settings(&mut self, refusal: &str) -> bool {
+        if !LATER_SETTINGS.iter().any(|name| refusal.contains(name)) {
+            return false;
+        }
+
+        let given = LATER_SETTINGS.into_iter().filter(|name| self.settings.remove(name).is_some());
+        self.ignored.extend(given.map(str::to_owned));
+        true
     }
 
     /// Returns the environment variable with the settings of the job. It is set even without settings, so that the program

@@ -3,27 +3,21 @@
 use super::query::Options;
 use super::view::{JobView, job_state, record, view};
 use super::{Answer, FlinkError, body, local_path, ok};
-use crate::jobmanager::http::{Entry, routes};
+use crate::jobmanager::http::{Caller, Entry, routes};
 use crate::jobmanager::jobs::masters::plan_vertices;
 use crate::jobmanager::jobs::orders::{Orders, check_id, give_order};
-use crate::jobmanager::jobs::rescale::{RescaleOptions, Rescaler, rescale};
+use crate::jobmanager::jobs::rescale::{Rescale, Rescaler, rescale};
 use crate::jobmanager::state::Cluster;
 use crate::registry::OrderRecord;
 use actix_web::http::Method;
-use actix_web::web::{Bytes, Data, Json, Path};
-use actix_web::{HttpRequest, HttpResponse, web};
+use actix_web::web::{Bytes, Data, Json, Path, ReqData};
+use actix_web::{HttpRequest, HttpResponse};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, VecDeque};
-use std::path::Path as FilePath;
-use tidegate_actors::checkpoint_storage::{is_checkpoint, of_checkpoint};
+use std::collections::BTreeMap;
 use tidegate_actors::cluster_client::OrderAction;
 use tidegate_actors::flink_metrics::flink_vertex_id;
-use tidegate_actors::runner::random_id;
-use tidegate_engine::checkpoint::storage::read_metadata;
-use tidegate_engine::checkpoint::{BarrierKind, retention};
-use tidegate_engine::sync::Mutex;
 
 pub(super) const ROUTES: &[Entry] = routes! {
     /// Cancels a job.
@@ -31,7 +25,7 @@ pub(super) const ROUTES: &[Entry] = routes! {
     /// Cancels a job, for links.
     GET(Change) "/jobs/{id}/yarn-cancel" => cancel_by_link, accepts();
     /// Takes a savepoint.
-    POST(Change) "/jobs/{id}/savepoints" => savepoint, takes::<SavepointRequest>(), accepts();
+    POST(Change) "/jobs/{id}/savepoints" => savepoint, takes::<SavepointRequest>(), accepts(), audits(name_savepoint);
     /// Returns the outcome of a savepoint.
     GET(Read) "/jobs/{id}/savepoints/{order}" => savepoint_status;
     /// Ends a job with a savepoint.
@@ -41,10 +35,6 @@ pub(super) const ROUTES: &[Entry] = routes! {
     // Statistics of checkpoints have similar paths, but no id of 32 digits.
     /// Returns the outcome of a checkpoint.
     GET(Read) "/jobs/{id}/checkpoints/{order:[0-9a-fA-F]{32}}" => checkpoint_status;
-    /// Deletes a savepoint.
-    POST(Change) "/savepoint-disposal" => dispose, takes::<Disposal>();
-    /// Returns the outcome of a deletion.
-    GET(Read) "/savepoint-disposal/{order}" => disposal_status;
     /// Returns the parallelism of all vertices.
     GET(Read) "/jobs/{id}/resource-requirements" => requirements;
     /// Gives vertices another parallelism.
@@ -57,7 +47,12 @@ struct Mode {
     mode: Option<String>,
 }
 
-async fn cancel(id: Path<String>, Options(mode): Options<Mode>, orders: Data<Orders>) -> Answer {
+async fn cancel(
+    id: Path<String>,
+    Options(mode): Options<Mode>,
+    caller: ReqData<Caller>,
+    orders: Data<Orders>,
+) -> Answer {
     match mode.mode.as_deref() {
         None | Some("cancel" | "CANCEL") => {}
         Some(other) => {
@@ -77,20 +72,25 @@ async fn cancel(id: Path<String>, Options(mode): Options<Mode>, orders: Data<Ord
             return Err(FlinkError::conflict(format!("{reason} {state}.")));
         }
         _ => {
-            give_order(&orders, &id, None, OrderAction::Cancel).await?;
+            give_order(&orders, &id, None, OrderAction::Cancel, Some(&caller)).await?;
         }
     }
     Ok(HttpResponse::Accepted().json(json!({})))
 }
 
 /// Cancels a job for clients that only send GET, such as Flink's dashboard.
-async fn cancel_by_link(request: HttpRequest, id: Path<String>, orders: Data<Orders>) -> Answer {
+async fn cancel_by_link(
+    request: HttpRequest,
+    id: Path<String>,
+    caller: ReqData<Caller>,
+    orders: Data<Orders>,
+) -> Answer {
     // Programs that check links send HEAD, which must not change anything.
     if request.method() == Method::HEAD {
         record(&orders.cluster, &id)?;
         return ok(json!({}));
     }
-    cancel(id, Options(Mode { mode: None }), orders).await
+    cancel(id, Options(Mode { mode: None }), caller, orders).await
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -119,13 +119,28 @@ struct CheckpointRequest {
     order: Option<String>,
 }
 
-async fn begin(orders: &Orders, id: &str, order: Option<String>, action: OrderAction) -> Answer {
+async fn begin(
+    orders: &Orders,
+    id: &str,
+    order: Option<String>,
+    action: OrderAction,
+    caller: &Caller,
+) -> Answer {
     record(&orders.cluster, id)?;
-    let order = give_order(orders, id, order, action).await?;
+    let order = give_order(orders, id, order, action, Some(caller)).await?;
     Ok(HttpResponse::Accepted().json(json!({ "request-id": order })))
 }
 
-async fn savepoint(id: Path<String>, bytes: Bytes, orders: Data<Orders>) -> Answer {
+fn name_savepoint(body: &Value) -> Option<&str> {
+    Some(if body["cancel-job"] == true { "stop" } else { "savepoint" })
+}
+
+async fn savepoint(
+    id: Path<String>,
+    bytes: Bytes,
+    caller: ReqData<Caller>,
+    orders: Data<Orders>,
+) -> Answer {
     let request: SavepointRequest = body(&bytes)?;
     let folder = request.folder.map(local_path);
     let action = if request.cancel.unwrap_or(false) {
@@ -133,19 +148,29 @@ async fn savepoint(id: Path<String>, bytes: Bytes, orders: Data<Orders>) -> Answ
     } else {
         OrderAction::Savepoint { folder }
     };
-    begin(&orders, &id, request.order, action).await
+    begin(&orders, &id, request.order, action, &caller).await
 }
 
-async fn stop(id: Path<String>, bytes: Bytes, orders: Data<Orders>) -> Answer {
+async fn stop(
+    id: Path<String>,
+    bytes: Bytes,
+    caller: ReqData<Caller>,
+    orders: Data<Orders>,
+) -> Answer {
     let request: StopRequest = body(&bytes)?;
     let action = OrderAction::Stop {
         folder: request.folder.map(local_path),
         drain: request.drain.unwrap_or(false),
     };
-    begin(&orders, &id, request.order, action).await
+    begin(&orders, &id, request.order, action, &caller).await
 }
 
-async fn checkpoint(id: Path<String>, bytes: Bytes, orders: Data<Orders>) -> Answer {
+async fn checkpoint(
+    id: Path<String>,
+    bytes: Bytes,
+    caller: ReqData<Caller>,
+    orders: Data<Orders>,
+) -> Answer {
     let request: CheckpointRequest = body(&bytes)?;
     // With another id, the path of the outcome would be that of a statistic.
     if let Some(order) = &request.order {
@@ -153,7 +178,7 @@ async fn checkpoint(id: Path<String>, bytes: Bytes, orders: Data<Orders>) -> Ans
     }
 
     let order = request.order.map(|order| order.to_lowercase());
-    begin(&orders, &id, order, OrderAction::Checkpoint).await
+    begin(&orders, &id, order, OrderAction::Checkpoint, &caller).await
 }
 
 /// Returns an order, and `true` if its job has ended.
@@ -201,57 +226,6 @@ async fn checkpoint_status(ids: Path<(String, String)>, cluster: Data<Cluster>) 
 }
 
 #[derive(Deserialize, JsonSchema)]
-struct Disposal {
-    #[serde(rename = "savepoint-path")]
-    path: String,
-}
-
-/// The number of deletions whose outcome is kept.
-const MAX_DISPOSALS: usize = 100;
-
-/// The outcomes of the latest deletions of savepoints, by request.
-#[derive(Default)]
-pub(in crate::jobmanager) struct Disposals(Mutex<VecDeque<(String, Result<(), String>)>>);
-
-/// Deletes a savepoint, and nothing else.
-async fn dispose(bytes: Bytes, disposals: Data<Disposals>) -> Answer {
-    let disposal: Disposal = body(&bytes)?;
-    let location = local_path(disposal.path);
-
-    let deleted = web::block(move || {
-        let (storage, folder) = of_checkpoint(FilePath::new(&location))?;
-        // Checkpoints are only deleted by their job, because later ones refer to their files.
-        let is_savepoint = is_checkpoint(&*storage, &folder)?
-            && read_metadata(&*storage, &folder)?.kind != BarrierKind::Checkpoint;
-        if is_savepoint { retention::discard(&*storage, &folder).map(|()| true) } else { Ok(false) }
-    });
-    let outcome = match deleted.await {
-        Ok(Ok(true)) => Ok(()),
-        Ok(Ok(false)) => Err("no savepoint found at that path".to_owned()),
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(error) => Err(error.to_string()),
-    };
-
-    let order = random_id();
-    let mut outcomes = disposals.0.lock();
-    outcomes.push_front((order.clone(), outcome));
-    outcomes.truncate(MAX_DISPOSALS);
-    ok(json!({ "request-id": order }))
-}
-
-async fn disposal_status(order: Path<String>, disposals: Data<Disposals>) -> Answer {
-    let found = disposals.0.lock().iter().find(|(known, _)| *known == *order).cloned();
-    match found.map(|(_, outcome)| outcome) {
-        Some(Ok(())) => ok(json!({ "status": { "id": "COMPLETED" }, "operation": {} })),
-        Some(Err(reason)) => Err(FlinkError::bad(reason)),
-        None => Err(FlinkError::missing(format!(
-            "There is no savepoint disposal operation with triggerId={}.",
-            *order
-        ))),
-    }
-}
-
-#[derive(Deserialize, JsonSchema)]
 struct Requirement {
     parallelism: Bounds,
 }
@@ -274,6 +248,7 @@ async fn requirements(view: JobView) -> Answer {
 async fn require(
     id: Path<String>,
     wanted: Json<BTreeMap<String, Requirement>>,
+    caller: ReqData<Caller>,
     rescaler: Data<Rescaler>,
 ) -> Answer {
     let view = view(&rescaler.masters, &id).await?;
@@ -283,6 +258,6 @@ async fn require(
     }
 
     let (plan, _) = plan_vertices(&rescaler.masters, &rescaler.logs, &id).await?;
-    rescale(&rescaler, &id, &plan, vertices, &RescaleOptions::default()).await?;
+    rescale(&rescaler, &id, &plan, vertices, Rescale::by(&caller.name)).await?;
     ok(json!({}))
 }

@@ -4,17 +4,17 @@ use super::configuration::JobConfiguration;
 use super::query::Options;
 use super::view::now;
 use super::{Answer, FlinkError, body, local_path, ok};
-use crate::jobmanager::http::{Entry, IGNORED_SETTINGS, Permission, routes};
+use crate::jobmanager::http::{Caller, Entry, Failure, IGNORED_SETTINGS, name_ignored, routes};
 use crate::jobmanager::jobs::logs::Logs;
 use crate::jobmanager::jobs::orders::check_id;
 use crate::jobmanager::jobs::plans::{fit_to_plan, plan_of};
+use crate::jobmanager::jobs::requests::request_with_id;
 use crate::jobmanager::jobs::scripts::check_script;
 use crate::jobmanager::jobs::start::add_job;
 use crate::jobmanager::programs::routes::{check_accepts_programs, share};
 use crate::jobmanager::state::{ArtifactError, Cluster, ProgramStore};
-use crate::registry::{Command, Origin, Program};
+use crate::registry::{Command, HistoryKind, Origin, Program};
 use actix_multipart::Multipart;
-use actix_web::http::header::HeaderValue;
 use actix_web::web::{Bytes, Data, Path, ReqData};
 use actix_web::{HttpResponse, ResponseError};
 use futures_util::TryStreamExt;
@@ -24,9 +24,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use tidegate_actors::cluster_client::JobSpec;
 use tidegate_actors::runner::random_id;
-
-/// The longest list of ignored settings in the header of an answer.
-const MAX_HEADER_BYTES: usize = 2000;
+use tidegate_engine::graph::Plan;
 
 pub(super) const ROUTES: &[Entry] = routes! {
     /// Lists the stored programs.
@@ -172,10 +170,9 @@ impl StartOptions {
 /// A stored program with the options of a request, as a job.
 struct StartRequest {
     spec: JobSpec,
-    /// The id from the client, if it sent one.
-    job: Option<String>,
-    /// The names of ignored settings.
-    ignored: Vec<String>,
+    /// The id from the client, or a new one.
+    job: String,
+    configuration: JobConfiguration,
 }
 
 impl StartRequest {
@@ -201,9 +198,20 @@ impl StartRequest {
                 arguments: options.command_line(&configuration),
                 ..JobSpec::default()
             },
-            job: job.map(|id| id.to_lowercase()),
-            ignored: configuration.ignored,
+            job: job.map_or_else(random_id, |id| id.to_lowercase()),
+            configuration,
         })
+    }
+
+    /// Returns the plan of the job. Later settings that its program refuses are ignored, as they were before that had them.
+    async fn plan(&mut self, logs: &Logs) -> Result<Plan, Failure> {
+        match plan_of(logs, &self.spec).await {
+            Err(refusal) if self.configuration.ignore_later_settings(&refusal.to_string()) => {
+                self.spec.environment = vec![self.configuration.as_variable()];
+                plan_of(logs, &self.spec).await
+            }
+            plan => plan,
+        }
     }
 }
 
@@ -211,16 +219,15 @@ async fn plan(
     id: Path<String>,
     Options(query): Options<StartOptions>,
     bytes: Bytes,
-    caller: ReqData<Permission>,
+    caller: ReqData<Caller>,
     cluster: Data<Cluster>,
     programs: Data<ProgramStore>,
     logs: Data<Logs>,
 ) -> Answer {
-    let start = StartRequest::new(&cluster, &id, query, &bytes)?;
-    check_script(&cluster, &programs, *caller, &start.spec).await?;
-    let plan = plan_of(&logs, &start.spec).await?;
-    let job = start.job.unwrap_or_else(random_id);
-    ok(json!({ "plan": super::jobs::plan_nodes(&job, &plan.job, &plan.vertices) }))
+    let mut start = StartRequest::new(&cluster, &id, query, &bytes)?;
+    check_script(&cluster, &programs, caller.may, &start.spec).await?;
+    let plan = start.plan(&logs).await?;
+    ok(json!({ "plan": super::jobs::plan_nodes(&start.job, &plan.job, &plan.vertices) }))
 }
 
 /// Rejects the id of an existing job. As in Flink, this tells a client that its earlier request has arrived.
@@ -240,34 +247,31 @@ async fn run(
     id: Path<String>,
     Options(query): Options<StartOptions>,
     bytes: Bytes,
-    caller: ReqData<Permission>,
+    caller: ReqData<Caller>,
     cluster: Data<Cluster>,
     programs: Data<ProgramStore>,
     logs: Data<Logs>,
 ) -> Answer {
-    let start = StartRequest::new(&cluster, &id, query, &bytes)?;
-    let mut spec = start.spec;
-    let job = start.job.unwrap_or_else(random_id);
-    check_is_new(&cluster, &job)?;
-    check_script(&cluster, &programs, *caller, &spec).await?;
+    let mut start = StartRequest::new(&cluster, &id, query, &bytes)?;
+    check_is_new(&cluster, &start.job)?;
+    check_script(&cluster, &programs, caller.may, &start.spec).await?;
 
-    let plan = plan_of(&logs, &spec).await?;
+    let plan = start.plan(&logs).await?;
+    let StartRequest { mut spec, job, configuration } = start;
     fit_to_plan(&mut spec, &plan);
 
     // A repeated request may have submitted the job in the meantime.
     check_is_new(&cluster, &job)?;
-    add_job(&cluster, &programs, *caller, &job, spec, Origin::Arguments).await?;
+    let request = request_with_id(HistoryKind::Submission, &caller, &job, &spec);
+    add_job(&cluster, &programs, caller.may, request, spec, Origin::Arguments).await?;
 
-    let mut response = HttpResponse::Ok();
-    if !start.ignored.is_empty() {
-        let names = start.ignored.join(", ");
+    let mut response = HttpResponse::Ok().json(json!({ "jobid": job, "applicationId": job }));
+    if !configuration.ignored.is_empty() {
+        let names = configuration.ignored.join(", ");
         tracing::info!(job, "ignoring settings that Tidegate does not support: {names}");
-        // Flink's clients reject answers with unknown fields, so a header has the names.
-        if let Ok(value) = HeaderValue::from_str(names.get(..MAX_HEADER_BYTES).unwrap_or(&names)) {
-            response.insert_header((IGNORED_SETTINGS, value));
-        }
+        name_ignored(response.headers_mut(), IGNORED_SETTINGS, &names);
     }
-    Ok(response.json(json!({ "jobid": job, "applicationId": job })))
+    Ok(response)
 }
 
 #[cfg(test)]

@@ -36,11 +36,15 @@ const MAX_COUNTED_ADDRESSES: usize = 10_000;
 /// The name of a caller with the cluster's own token.
 const CLUSTER: &str = "cluster";
 
+const ALLOWED_ORIGINS: &str = "rest.allowed-origins";
+
 /// The checks of one JobManager.
 pub(crate) struct Guard {
     address: SocketAddr,
     token: String,
     has_certificates: bool,
+    /// The origins under which a proxy serves the pages of this JobManager.
+    allowed_origins: Vec<String>,
     /// The first wrong token of each address in this interval, and their number.
     wrong: Mutex<HashMap<IpAddr, (Instant, u32)>>,
 }
@@ -51,6 +55,7 @@ impl Guard {
             address: settings.listen,
             token: settings.token.clone(),
             has_certificates: settings.has_certificates(),
+            allowed_origins: settings.allowed_origins.clone(),
             wrong: Mutex::default(),
         }
     }
@@ -73,18 +78,17 @@ impl Guard {
             Some(given) if has_token(given.as_bytes(), &self.token) => {
                 (CLUSTER.to_owned(), self.may_with_cluster_token(request))
             }
-            Some(given) => {
-                let token = given.split_once(' ').map_or("", |(_, token)| token.trim());
-                match find(&hash_of(token)) {
-                    Some((name, role)) => (format!("token {name}"), role.into()),
-                    None => {
-                        return Err(self.refuse_token(peer.map(|peer| peer.ip().to_canonical())));
-                    }
+            Some(given) => match find(&hash_of_token(&given)) {
+                Some((name, role)) => (format!("token {name}"), role.into()),
+                None => {
+                    return Err(self.refuse_token(peer.map(|peer| peer.ip().to_canonical())));
                 }
-            }
+            },
             None => {
                 let is_user = || peer.is_some_and(|peer| is_same_user(peer, self.address));
-                if self.address.ip().is_loopback() && is_user() {
+                // A proxy may run as this user, but it speaks for others.
+                let is_direct = ForeignPage::of(request, self.address).is_none();
+                if self.address.ip().is_loopback() && is_direct && is_user() {
                     ("user".to_owned(), Permission::Change)
                 } else {
                     (ANONYMOUS.to_owned(), Permission::Nothing)
@@ -135,16 +139,35 @@ impl Guard {
     fn check_page(&self, request: &ServiceRequest, needs: Permission) -> Result<(), Refusal> {
         let linked =
             || if needs >= Permission::Change { ForeignPage::with_link(request) } else { None };
-        let reason = match ForeignPage::of(request, self.address).or_else(linked) {
+        let foreign = match ForeignPage::of(request, self.address) {
+            Some(page) if !self.allows(request, &page) => Some(page),
+            _ => linked(),
+        };
+        let reason = match foreign {
             None => return Ok(()),
-            Some(ForeignPage::Host(host)) => {
-                format!("this JobManager answers requests to localhost only, not to '{host}'")
-            }
-            Some(ForeignPage::Origin(origin)) => {
-                format!("pages of '{origin}' may not use this cluster")
-            }
+            Some(ForeignPage::Host(host)) => format!(
+                "this JobManager answers requests to localhost only, not to '{host}'; behind a proxy, add the proxy's URL to the \
+                 setting {ALLOWED_ORIGINS}"
+            ),
+            Some(ForeignPage::Origin(origin)) => format!(
+                "pages of '{origin}' may not use this cluster; if that is your proxy, add it to the setting {ALLOWED_ORIGINS}"
+            ),
         };
         Err(Refusal::new(StatusCode::FORBIDDEN, reason))
+    }
+
+    /// Returns `true` if a page has come through an allowed proxy, which may keep the header `Host` or rewrite it.
+    fn allows(&self, request: &ServiceRequest, page: &ForeignPage) -> bool {
+        let origin = header_text(request, header::ORIGIN);
+        self.allowed_origins.iter().any(|allowed| {
+            let is_its_page =
+                origin.as_ref().is_none_or(|origin| origin.eq_ignore_ascii_case(allowed));
+            let authority = allowed.split_once("://").map_or("", |(_, authority)| authority);
+            match page {
+                ForeignPage::Host(host) => is_its_page && host.eq_ignore_ascii_case(authority),
+                ForeignPage::Origin(_) => is_its_page,
+            }
+        })
     }
 
     /// Returns the refusal of a wrong token. The limit doesn't apply to valid ones: a flood of wrong tokens must not lock their
@@ -167,6 +190,11 @@ impl Guard {
         let reason = "this token is not known here, or was removed";
         Refusal::new(StatusCode::UNAUTHORIZED, reason)
     }
+}
+
+/// Returns the hash of the token in a header `Authorization`.
+pub(crate) fn hash_of_token(header: &str) -> String {
+    hash_of(header.split_once(' ').map_or("", |(_, token)| token.trim()))
 }
 
 /// Returns the hash of a token.
@@ -262,8 +290,39 @@ mod tests {
             address: ([127, 0, 0, 1], 8081).into(),
             token: "secret".to_owned(),
             has_certificates: false,
+            allowed_origins: vec!["https://console.example".to_owned()],
             wrong: Mutex::default(),
         }
+    }
+
+    #[test]
+    fn pages_of_a_proxy_need_the_setting_and_a_token() {
+        let admit = |host: &str, origin: &str, token: &str| {
+            let headers =
+                [(header::HOST, host), (header::ORIGIN, origin), (header::AUTHORIZATION, token)];
+            let given = headers.into_iter().filter(|(_, value)| !value.is_empty());
+            let request =
+                given.fold(TestRequest::post(), TestRequest::insert_header).to_srv_request();
+            guard()
+                .admit(&request, Permission::Change, |_| None)
+                .map(drop)
+                .map_err(|refusal| refusal.reason)
+        };
+
+        for host in ["127.0.0.1:8081", "console.example"] {
+            assert_eq!(admit(host, "https://console.example", "Bearer secret"), Ok(()));
+            assert!(
+                admit(host, "https://console.example", "")
+                    .is_err_and(|reason| reason.contains("send a token"))
+            );
+            for other in ["https://other.example", "http://console.example"] {
+                assert!(
+                    admit(host, other, "Bearer secret")
+                        .is_err_and(|reason| reason.contains(ALLOWED_ORIGINS))
+                );
+            }
+        }
+        assert!(admit("other.example", "https://console.example", "Bearer secret").is_err());
     }
 
     fn request(token: Option<&str>) -> ServiceRequest {

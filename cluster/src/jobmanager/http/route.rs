@@ -4,9 +4,11 @@ use super::permission::Permission;
 use crate::actor::Mailbox;
 use actix::Actor;
 use actix_web::http::Method;
+use actix_web::http::header::{HeaderMap, HeaderName, HeaderValue};
 use actix_web::web::Data;
 use actix_web::{FromRequest, HttpRequest, Route, dev::Payload};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
+use serde_json::Value;
 use std::convert::Infallible;
 use std::future::{Ready, ready};
 
@@ -16,8 +18,23 @@ pub(crate) const FORWARDED: &str = "x-tidegate-forwarded";
 /// The header of a forwarded request with the role of its caller.
 pub(crate) const CALLER_ROLE: &str = "x-tidegate-caller-role";
 
-/// The header of an answer that lists ignored settings of Flink.
+/// The header of a forwarded request with the name of its caller.
+pub(crate) const CALLER_NAME: &str = "x-tidegate-caller";
+
+/// The headers of an answer that list the ignored settings of Flink, and the ignored fields of its request.
 pub(crate) const IGNORED_SETTINGS: &str = "x-tidegate-ignored-settings";
+pub(crate) const IGNORED_FIELDS: &str = "x-tidegate-ignored-fields";
+
+/// The longest value of such a header.
+const MAX_HEADER_BYTES: usize = 2000;
+
+/// Adds one of these headers. Clients may reject an answer whose body has unknown fields.
+pub(crate) fn name_ignored(headers: &mut HeaderMap, header: &'static str, names: &str) {
+    if let Ok(value) = HeaderValue::from_str(&names[..names.floor_char_boundary(MAX_HEADER_BYTES)])
+    {
+        headers.insert(HeaderName::from_static(header), value);
+    }
+}
 
 /// The body that a route expects in a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +49,9 @@ pub(crate) enum Content {
 
 /// Returns the JSON schema of a type.
 pub(crate) type Describe = fn(&mut SchemaGenerator) -> Schema;
+
+/// Returns the order in the body of a request, for the audit log.
+pub(crate) type NameOrder = fn(&Value) -> Option<&str>;
 
 /// The answer of a route.
 #[derive(Clone, Copy)]
@@ -66,6 +86,8 @@ pub(crate) struct Entry {
     pub fails: Option<(u16, Describe)>,
     /// The parameter of its path that is the id of something new.
     pub new_id: Option<&'static str>,
+    /// `None` if its path tells what it does.
+    pub name_order: Option<NameOrder>,
     pub handler: fn(Route) -> Route,
 }
 
@@ -90,6 +112,7 @@ impl Entry {
             status: 200,
             fails: None,
             new_id: None,
+            name_order: None,
             answers: Answers::Nothing,
             handler,
         }
@@ -143,6 +166,11 @@ impl Entry {
     /// Names the parameter of its path that must be a whole id, which the client chooses.
     pub const fn creates(self, parameter: &'static str) -> Self {
         Entry { new_id: Some(parameter), ..self }
+    }
+
+    /// Lets the audit log name the order in its body.
+    pub const fn audits(self, name_order: NameOrder) -> Self {
+        Entry { name_order: Some(name_order), ..self }
     }
 
     /// Sets the media type of answers that are not JSON.

@@ -3,10 +3,14 @@
 use super::orders::Orders;
 use crate::actor::Busy;
 use crate::jobmanager::http::Failure;
-use crate::jobmanager::scheduler::log_decision;
+use crate::jobmanager::scheduler::{has_live_master, log_decision};
 use crate::jobmanager::state::{Cluster, MasterSupport, Sessions, master_key};
-use crate::jobmanager::taskmanagers::{TaskManagerStatus, taskmanager_statuses};
-use crate::registry::{ClusterState, Command, Handover, HandoverChange, JobRecord, NextRun};
+use crate::jobmanager::taskmanagers::{
+    TaskManagerStatus, taskmanager_statuses, wait_for_all_reports,
+};
+use crate::registry::{
+    ClusterState, Command, Handover, HandoverChange, JobRecord, NextRun, Request, WorkerSite,
+};
 use std::time::Duration;
 use tidegate_actors::cluster_client::{HandoverOptions, HandoverReport, JobSpec, MasterReport};
 use tidegate_actors::journal::JobStatus;
@@ -45,6 +49,7 @@ pub(crate) async fn find_obstacle(
     spec: &JobSpec,
     options: HandoverOptions,
 ) -> Result<Option<String>, Busy> {
+    wait_for_all_reports(cluster, scheduler).await?;
     let master = master_key(id, record.run);
     let is_complete = |sessions: &Sessions| {
         record.status != JobStatus::Running
@@ -101,17 +106,64 @@ pub(crate) async fn find_obstacle(
     }))
 }
 
-/// Starts a handover with this id.
+/// Fails if a job would lack slots for its next run, although it returns its own first.
+pub(crate) async fn check_slots_in_place(
+    Orders { cluster, scheduler }: &Orders,
+    id: &str,
+    record: &JobRecord,
+    slots: u32,
+) -> Result<(), Failure> {
+    let sessions = wait_for_all_reports(cluster, scheduler).await?;
+    let taskmanagers = taskmanagers_of(cluster, &sessions, record);
+    let free: u32 = taskmanagers.iter().map(|taskmanager| taskmanager.free).sum();
+    let is_alive = |site: &&WorkerSite| {
+        taskmanagers.iter().any(|taskmanager| taskmanager.id == site.taskmanager)
+    };
+    let held: u32 = if has_live_master(&sessions, id, record) {
+        record.workers.iter().filter(is_alive).map(|site| site.slots).sum()
+    } else {
+        0
+    };
+
+    if slots > free + held {
+        return Err(Failure::Invalid(format!(
+            "the job would need {slots} slots, and {} are free or its own; start another TaskManager first",
+            free + held
+        )));
+    }
+    Ok(())
+}
+
+/// The ways in which the next run of a handover starts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Way {
+    /// It loads the state while the present run works.
+    Beside,
+    /// It replaces the present run, and resumes from the newest checkpoint.
+    InPlace,
+}
+
+/// Starts the handover with the id of a request.
 pub(crate) async fn prepare(
     cluster: &Cluster,
     job: &str,
     record: &JobRecord,
-    id: String,
+    request: Request,
     spec: JobSpec,
     options: HandoverOptions,
+    way: Way,
 ) -> Result<(), Failure> {
-    let prepare = HandoverChange::Prepare { id, run: record.run, spec: Box::new(spec), options };
-    change(cluster, job, prepare).await
+    let id = request.id().to_owned();
+    let spec = Box::new(spec);
+    let change = match way {
+        Way::Beside => HandoverChange::Prepare { id, run: record.run, spec, options },
+        Way::InPlace => HandoverChange::Replace { id, spec, options },
+    };
+
+    let at = Clock::System.now().0;
+    let command = Command::Handover { job: job.to_owned(), change, at, notices: String::new() };
+    log_decision(&command);
+    cluster.carry_out(vec![job.to_owned()], request, command).await
 }
 
 /// Records a change of a job's handover.

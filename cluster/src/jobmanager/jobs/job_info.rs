@@ -1,13 +1,14 @@
 //! The program, the settings and the savepoints of a job, and its start after it has ended.
 
 use super::orders::{Orders, check_id, find};
+use super::requests::request_with_id;
 use super::routes::JobSummary;
 use super::secrets::{hide_in_arguments, hide_in_text};
 use super::start::add_job;
-use crate::jobmanager::http::{Answer, Entry, Permission, routes};
+use crate::jobmanager::http::{Answer, Caller, Entry, routes};
 use crate::jobmanager::scheduler::{GetTimeline, TimelinePoint};
 use crate::jobmanager::state::{Cluster, ProgramStore, Sessions};
-use crate::registry::Origin;
+use crate::registry::{HistoryEntry, HistoryKind, Origin, Savepoint, absolute};
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Path, Query, ReqData};
 use schemars::JsonSchema;
@@ -21,6 +22,11 @@ use tidegate_actors::runner::random_id;
 pub(crate) const ROUTES: &[Entry] = routes! {
     /// Returns the program, arguments and configuration of a job, its savepoints and its restarts.
     GET(Read) "/tidegate/v1/jobs/{job}/info" => info, answers::<JobInfo>();
+    /// Returns the history of a job, oldest first: its submission, upgrades, rescales, savepoints, restarts, moves and end, each with
+    /// its caller and its result.
+    GET(Read) "/tidegate/v1/jobs/{job}/changes" => changes, answers::<Vec<HistoryEntry>>();
+    /// Lists the savepoints of a job, oldest first, with their times and sizes.
+    GET(Read) "/tidegate/v1/jobs/{job}/savepoints" => savepoints, answers::<Vec<Savepoint>>();
     /// Returns the pace of a job's last ten minutes over all runs, with its rescales, upgrades and restarts.
     GET(Read) "/tidegate/v1/jobs/{job}/timeline" => timeline, answers::<Vec<TimelinePoint>>();
     /// Submits a job that has ended again, from its newest checkpoint or savepoint; returns the id of the new job.
@@ -53,6 +59,7 @@ pub struct JobInfo {
 async fn info(job: Path<String>, cluster: Data<Cluster>, sessions: Sessions) -> Answer {
     let (id, record) = find(&cluster, &job)?;
     let environment = record.spec.environment.iter().map(|(name, _)| name.clone());
+    let checkpoint = record.checkpoint_location().map(|location| absolute(&record.spec, location));
     Ok(HttpResponse::Ok().json(JobInfo {
         summary: JobSummary::new(&id, &record, &sessions),
         program: record.spec.artifact.clone(),
@@ -60,10 +67,24 @@ async fn info(job: Path<String>, cluster: Data<Cluster>, sessions: Sessions) -> 
         environment: environment.filter(|name| name != SETTINGS_VARIABLE).collect(),
         configuration: configuration(&record.spec),
         folder: record.spec.folder.clone(),
-        checkpoint: record.checkpoint_location().map(str::to_owned),
-        savepoints: record.savepoints().map(|(_, path)| path.to_owned()).collect(),
+        checkpoint: checkpoint.map(|location| location.to_string_lossy().into_owned()),
+        savepoints: record
+            .kept_savepoints()
+            .into_iter()
+            .map(|savepoint| savepoint.location)
+            .collect(),
         restarts: record.restarts.clone(),
     }))
+}
+
+async fn changes(job: Path<String>, cluster: Data<Cluster>) -> Answer {
+    let (id, record) = find(&cluster, &job)?;
+    Ok(HttpResponse::Ok().json(record.history_entries(&id)))
+}
+
+async fn savepoints(job: Path<String>, cluster: Data<Cluster>) -> Answer {
+    let (_, record) = find(&cluster, &job)?;
+    Ok(HttpResponse::Ok().json(record.kept_savepoints()))
 }
 
 async fn timeline(job: Path<String>, orders: Data<Orders>) -> Answer {
@@ -91,7 +112,7 @@ struct NewJob {
 async fn resume(
     job: Path<String>,
     new: Query<NewJob>,
-    caller: ReqData<Permission>,
+    caller: ReqData<Caller>,
     cluster: Data<Cluster>,
     programs: Data<ProgramStore>,
 ) -> Answer {
@@ -99,6 +120,8 @@ async fn resume(
     let new_id = new.into_inner().id.unwrap_or_else(random_id);
     check_id("job id", &new_id)?;
 
-    add_job(&cluster, &programs, *caller, &new_id, record.spec, Origin::Job(&id)).await?;
+    // At a repetition, a name means the new job, so the request counts as it was written.
+    let request = request_with_id(HistoryKind::Submission, &caller, &new_id, &*job);
+    add_job(&cluster, &programs, caller.may, request, record.spec, Origin::Job(&id)).await?;
     Ok(HttpResponse::Ok().json(new_id))
 }

@@ -1,10 +1,11 @@
 //! Finds jobs, and gives them orders.
 
+use super::requests::request_with_id;
 use crate::actor::Mailbox;
-use crate::jobmanager::http::Failure;
+use crate::jobmanager::http::{Caller, Failure};
 use crate::jobmanager::scheduler::{Scheduler, has_live_master};
 use crate::jobmanager::state::Cluster;
-use crate::registry::{ClusterState, Command, JobRecord};
+use crate::registry::{ClusterState, Command, HistoryKind, JobRecord, Refused, Request};
 use std::sync::Arc;
 use tidegate_actors::checkpoint_storage::Location;
 use tidegate_actors::cluster_client::{JobOrder, OrderAction};
@@ -36,44 +37,47 @@ pub(crate) fn check_id(name: &str, id: &str) -> Result<(), Failure> {
     Err(Failure::Invalid(format!("invalid {name} '{id}': expected 32 hexadecimal digits")))
 }
 
-/// Returns a job by its id, or by the first characters of it or its name if no other job has them.
+/// Returns a copy of the job that [`locate`] finds.
 pub(crate) fn find(cluster: &Cluster, id: &str) -> Result<(String, JobRecord), Failure> {
-    cluster.replica.read(|state| {
-        if let Some(job) = state.jobs.get(id) {
-            return Ok((id.to_owned(), job.clone()));
-        }
+    cluster.replica.read(|state| locate(state, id).map(|(id, job)| (id.clone(), job.clone())))
+}
 
-        let jobs = state.jobs.iter().filter(|(known, job)| match id {
-            // If only one job runs, its id is not needed.
-            "current" => job.end.is_none(),
-            id => id.len() >= MIN_ID_CHARS && known.starts_with(id),
-        });
-        let found: Vec<_> = jobs.take(2).collect();
-        if found.is_empty()
-            && let Some(named) = find_by_name(state, id)
-        {
-            return named;
-        }
+type Job<'a> = (&'a String, &'a JobRecord);
 
-        let missing = match (id, &found[..]) {
-            (_, [(id, job)]) => return Ok(((*id).clone(), (*job).clone())),
-            ("current", []) => "no job runs".to_owned(),
-            ("current", _) => "several jobs run: name one by its id".to_owned(),
-            (id, []) if id.len() < MIN_ID_CHARS => {
-                format!(
-                    "'{id}' is too short for a job's id: give {MIN_ID_CHARS} characters or more"
-                )
-            }
-            (id, []) => format!("job {id} not found"),
-            (id, _) => format!("the ids of several jobs begin with {id}: give more of it"),
-        };
-        let hint = "`tidegate list --all` lists the jobs";
-        Err(Failure::Missing(format!("{missing}; {hint}")))
-    })
+/// Returns a job by its id, or by the first characters of it or its name if no other job has them.
+pub(super) fn locate<'a>(state: &'a ClusterState, id: &str) -> Result<Job<'a>, Failure> {
+    if let Some(job) = state.jobs.get_key_value(id) {
+        return Ok(job);
+    }
+
+    let jobs = state.jobs.iter().filter(|(known, job)| match id {
+        // If only one job runs, its id is not needed.
+        "current" => job.end.is_none(),
+        id => id.len() >= MIN_ID_CHARS && known.starts_with(id),
+    });
+    let found: Vec<_> = jobs.take(2).collect();
+    if found.is_empty()
+        && let Some(named) = find_by_name(state, id)
+    {
+        return named;
+    }
+
+    let missing = match (id, &found[..]) {
+        (_, [job]) => return Ok(*job),
+        ("current", []) => "no job runs".to_owned(),
+        ("current", _) => "several jobs run: name one by its id".to_owned(),
+        (id, []) if id.len() < MIN_ID_CHARS => {
+            format!("'{id}' is too short for a job's id: give {MIN_ID_CHARS} characters or more")
+        }
+        (id, []) => format!("job {id} not found"),
+        (id, _) => format!("the ids of several jobs begin with {id}: give more of it"),
+    };
+    let hint = "`tidegate list --all` lists the jobs";
+    Err(Failure::Missing(format!("{missing}; {hint}")))
 }
 
 /// Returns the job with a name, if there is any. If none of that name runs, it is the one that has ended last.
-fn find_by_name(state: &ClusterState, name: &str) -> Option<Result<(String, JobRecord), Failure>> {
+fn find_by_name<'a>(state: &'a ClusterState, name: &str) -> Option<Result<Job<'a>, Failure>> {
     let mut named: Vec<_> = state.jobs.iter().filter(|(_, job)| job.spec.name == name).collect();
     if named.iter().any(|(_, job)| job.end.is_none()) {
         named.retain(|(_, job)| job.end.is_none());
@@ -83,14 +87,15 @@ fn find_by_name(state: &ClusterState, name: &str) -> Option<Result<(String, JobR
 
     match named[..] {
         [] => None,
-        [(id, job)] => Some(Ok((id.clone(), job.clone()))),
+        [job] => Some(Ok(job)),
         _ => Some(Err(Failure::Missing(format!(
             "several jobs are named '{name}': give the id of one; `tidegate list --all` lists the jobs"
         )))),
     }
 }
 
-/// Records an order to a job, and returns the order's id. A repeated order with the same id has no second effect.
+/// Records an order to a job, and returns the order's id. A repeated order has no second effect, and another one with the same id
+/// fails. The history leaves out the cluster's own orders, which have no `caller`.
 ///
 /// Only a master can carry out orders, except for `Cancel`: the scheduler cancels jobs that wait without one.
 pub(crate) async fn give_order(
@@ -98,12 +103,19 @@ pub(crate) async fn give_order(
     job: &str,
     id: Option<String>,
     mut action: OrderAction,
+    caller: Option<&Caller>,
 ) -> Result<String, Failure> {
     resolve_folder(&mut action)?;
     let (job, record) = find(cluster, job)?;
     let id = id.unwrap_or_else(random_id);
-    if record.orders.iter().any(|known| known.order.id == id) {
-        return Ok(id);
+    let request = caller.map(|caller| describe(&action, caller, &id));
+    match record.orders.iter().find(|known| known.order.id == id) {
+        Some(known) if known.order.action != action => return Err(Refused::UsedId(id).into()),
+        Some(_) => return Ok(id),
+        None if request.as_ref().map_or(Ok(false), |request| record.has_request(request))? => {
+            return Ok(id);
+        }
+        None => {}
     }
 
     if id.len() > MAX_ORDER_ID_BYTES {
@@ -119,9 +131,25 @@ pub(crate) async fn give_order(
 
     tracing::debug!(job, run = record.run, order = id, ?action, "recording an order");
     let order = JobOrder { id: id.clone(), action };
-    let at = Clock::System.now().0;
-    cluster.change(Command::Order { job, order, at }).await?;
+    let command = Command::Order { job: job.clone(), order, at: Clock::System.now().0 };
+    match request {
+        Some(request) => cluster.carry_out(vec![job], request, command).await?,
+        None => cluster.change(command).await?,
+    }
     Ok(id)
+}
+
+fn describe(action: &OrderAction, caller: &Caller, id: &str) -> Request {
+    let (kind, detail) = match action {
+        OrderAction::Cancel => (HistoryKind::Cancellation, ""),
+        OrderAction::Checkpoint => (HistoryKind::Checkpoint, ""),
+        OrderAction::Savepoint { .. } => (HistoryKind::Savepoint, ""),
+        OrderAction::Stop { drain: false, .. } => (HistoryKind::Stop, ""),
+        OrderAction::Stop { drain: true, .. } => {
+            (HistoryKind::Stop, "after all windows have fired")
+        }
+    };
+    request_with_id(kind, caller, id, action).with_detail(detail.to_owned())
 }
 
 /// Rejects or rewrites the URL of a savepoint. The job's program may be an older one, which treats it as a local folder.

@@ -3,6 +3,7 @@
 use super::logs::{Logs, process_log};
 use crate::jobmanager::http::Failure;
 use crate::jobmanager::scheduler::{RunErrand, environment};
+use crate::jobmanager::taskmanagers::wait_for_all_reports;
 use std::time::Duration;
 use tidegate_actors::cluster_client::{JobSpec, ProcessEnd, ProcessOrder};
 use tidegate_actors::runner::random_id;
@@ -37,6 +38,9 @@ pub(super) async fn run_for_plan(logs: &Logs, spec: &JobSpec) -> Result<PlanRun,
         environment: environment(spec).collect(),
         folder: spec.folder.clone(),
     };
+    if logs.scheduler.sessions().await?.alive().is_empty() {
+        wait_for_all_reports(&logs.cluster, &logs.scheduler).await?;
+    }
     let mut end = logs.scheduler.ask(RunErrand(errand)).await?.ok_or_else(|| {
         let reason = "could not get the plan of the program: no TaskManager runs; start one first";
         Failure::Invalid(reason.to_owned())
@@ -88,5 +92,14 @@ pub(crate) fn fit_to_plan(spec: &mut JobSpec, plan: &Plan) {
 
     if spec.name.is_empty() {
         spec.name.clone_from(&plan.job);
+    }
+}
+
+/// Gives a plan the size to which a job was rescaled. Its vertices may have other numbers now.
+pub(super) fn keep_size(spec: &mut JobSpec, plan: &mut Plan, upgraded: &JobSpec) {
+    let Some(size) = upgraded.parallelism.values().max() else { return };
+    for vertex in plan.vertices.iter_mut().filter(|vertex| !vertex.is_fixed) {
+        vertex.parallelism = vertex.max_parallelism.min(*size);
+        spec.parallelism.insert(vertex.id, vertex.parallelism);
     }
 }

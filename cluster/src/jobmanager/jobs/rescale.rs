@@ -1,16 +1,16 @@
 //! Changes the parallelism of a job: by a handover if possible, or else in place, by a restart from a fresh checkpoint.
 
-use super::handovers::{self, find_obstacle, taskmanagers_of};
+use super::handovers::{self, Way, check_slots_in_place, find_obstacle};
 use super::logs::Logs;
 use super::masters::plan_vertices;
 use super::orders::{Orders, check_id, find, give_order};
-use crate::jobmanager::http::{Answer, Entry, Failure, routes};
+use super::requests::{request_of, request_with_id};
+use crate::jobmanager::http::{Answer, Caller, Entry, Failure, routes};
 use crate::jobmanager::relay::Masters;
-use crate::jobmanager::scheduler::has_live_master;
 use crate::jobmanager::state::Cluster;
-use crate::registry::{Command, HandoverChange, JobRecord, Refused, WorkerSite};
+use crate::registry::{Command, HandoverChange, HistoryKind, JobRecord, Refused, Request};
 use actix_web::HttpResponse;
-use actix_web::web::{Data, Json, Path, Query};
+use actix_web::web::{Data, Json, Path, Query, ReqData};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -39,31 +39,56 @@ pub(crate) struct Rescaler {
 /// The options of a request to rescale a job.
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "kebab-case")]
-pub(crate) struct RescaleOptions {
+struct RescaleOptions {
     /// `true` if the job restarts even if a handover is possible.
     in_place: bool,
     /// The id of a handover that the client follows itself. Without it, one that fails is followed by a restart.
     handover: Option<String>,
 }
 
+/// The choices of whoever rescales a job.
+pub(crate) struct Rescale {
+    /// It has an id if the client follows the handover itself.
+    request: Request,
+    in_place: bool,
+}
+
+impl Rescale {
+    /// Asks for a handover that is followed by a restart if it fails.
+    pub fn by(name: &str) -> Self {
+        Rescale { request: request_of(HistoryKind::Rescale, name), in_place: false }
+    }
+
+    /// Returns `true` if the job has had this request. Fails if it has had another one with its id.
+    fn is_repeated(&self, job: &JobRecord) -> Result<bool, Refused> {
+        let Some(id) = &self.request.entry.id else { return Ok(false) };
+        Ok(job.has_request(&self.request)? || job.handovers.status(id).is_some())
+    }
+}
+
 async fn set_parallelism(
     job: Path<String>,
-    wanted: Json<u32>,
-    options: Query<RescaleOptions>,
+    Json(wanted): Json<u32>,
+    Query(RescaleOptions { in_place, handover }): Query<RescaleOptions>,
+    caller: ReqData<Caller>,
     rescaler: Data<Rescaler>,
 ) -> Answer {
-    if let Some(handover) = &options.handover {
+    let mut rescale = Rescale { in_place, ..Rescale::by(&caller.name) };
+    if let Some(handover) = &handover {
         check_id("handover id", handover)?;
+        rescale.request =
+            request_with_id(HistoryKind::Rescale, &caller, handover, &(wanted, in_place));
     }
+
     let (id, record) = find(&rescaler.cluster, &job)?;
     // A repeated request finds the handover that it has started.
-    if options.handover.as_ref().is_some_and(|id| record.handovers.status(id).is_some()) {
+    if rescale.is_repeated(&record)? {
         return Ok(HttpResponse::Ok().json(Rescaled::Handover));
     }
 
-    let rescaled = rescale_job(&rescaler, &id, *wanted, &options).await?;
+    let rescaled = rescale_job(&rescaler, &id, wanted, rescale).await?;
     // The first version of `tidegate` names no handover, and fails on any other answer than null.
-    Ok(HttpResponse::Ok().json(options.handover.is_some().then_some(rescaled)))
+    Ok(HttpResponse::Ok().json(handover.is_some().then_some(rescaled)))
 }
 
 /// Changes the parallelism of all vertices that use that of the job.
@@ -71,7 +96,7 @@ pub(crate) async fn rescale_job(
     rescaler: &Rescaler,
     id: &str,
     wanted: u32,
-    options: &RescaleOptions,
+    choices: Rescale,
 ) -> Result<Rescaled, Failure> {
     let (vertices, default) = plan_vertices(&rescaler.masters, &rescaler.logs, id).await?;
     // Vertices that were rescaled before no longer have the parallelism of the job.
@@ -95,7 +120,7 @@ pub(crate) async fn rescale_job(
 
     // Some sources and sinks can only have one subtask.
     let wanted = affected.into_iter().map(|vertex| (vertex.id, wanted.min(vertex.max_parallelism)));
-    rescale(rescaler, id, &vertices, wanted.collect(), options).await
+    rescale(rescaler, id, &vertices, wanted.collect(), choices).await
 }
 
 /// Changes the parallelism of some vertices, given by number.
@@ -104,7 +129,7 @@ pub(crate) async fn rescale(
     id: &str,
     vertices: &[PlanVertex],
     wanted: BTreeMap<u32, u32>,
-    options: &RescaleOptions,
+    choices: Rescale,
 ) -> Result<Rescaled, Failure> {
     let parallelism =
         |vertex: &PlanVertex| wanted.get(&vertex.id).copied().unwrap_or(vertex.parallelism);
@@ -118,11 +143,22 @@ pub(crate) async fn rescale(
         }
     }
 
-    let (id, record) = end_earlier_handover(rescaler, id).await?;
+    // The same request may have started its handover meanwhile, which this one must not replace.
+    let (id, record) = find(&rescaler.cluster, id)?;
+    if choices.is_repeated(&record)? {
+        return Ok(Rescaled::Handover);
+    }
+    let record = end_earlier_handover(rescaler, &id, record).await?;
     let present = |vertex: &PlanVertex| {
         *record.spec.parallelism.get(&vertex.id).unwrap_or(&vertex.parallelism)
     };
     if vertices.iter().all(|vertex| parallelism(vertex) == present(vertex)) {
+        // A late repetition must not undo a later rescale.
+        if choices.request.entry.id.is_some() {
+            let request =
+                choices.request.with_result(Ok("the job has this parallelism already".to_owned()));
+            rescaler.cluster.carry_out(vec![id], request, Command::Nothing).await?;
+        }
         return Ok(Rescaled::Unchanged);
     }
 
@@ -131,15 +167,18 @@ pub(crate) async fn rescale(
     spec.slots = vertices.iter().map(parallelism).max().unwrap_or(1);
     spec.subtasks = vertices.iter().map(parallelism).sum();
 
-    let reason = if options.in_place {
+    let request =
+        choices.request.with_detail(format!("from {} to {}", record.spec.slots, spec.slots));
+    let reason = if choices.in_place {
         "this was requested".to_owned()
     } else {
-        match hand_over(rescaler, &id, &record, &spec, options.handover.clone()).await? {
+        match hand_over(rescaler, &id, &record, &spec, request.clone()).await? {
             HandoverOutcome::Started | HandoverOutcome::Switched => return Ok(Rescaled::Handover),
             HandoverOutcome::NotPossible(reason) => reason,
         }
     };
-    restart_with(rescaler, &id, spec).await?;
+    let request = request.with_result(Ok(format!("the job restarts in place: {reason}")));
+    restart_with(rescaler, &id, spec, request).await?;
     Ok(Rescaled::InPlace(reason))
 }
 
@@ -147,21 +186,21 @@ pub(crate) async fn rescale(
 async fn end_earlier_handover(
     rescaler: &Rescaler,
     id: &str,
-) -> Result<(String, JobRecord), Failure> {
+    record: JobRecord,
+) -> Result<JobRecord, Failure> {
     let cluster = &rescaler.cluster;
-    let (id, record) = find(cluster, id)?;
     match &record.handovers.current {
-        None => return Ok((id, record)),
+        None => return Ok(record),
         Some(other) if !other.spec.has_program_of(&record.spec) => {
             return Err(Refused::HandingOver.into());
         }
-        Some(_) if record.handovers.can_go_back() => take_checkpoint(rescaler, &id).await?,
+        Some(_) if record.handovers.can_go_back() => take_checkpoint(rescaler, id).await?,
         Some(other) => {
             let reason = "another request has replaced this one".to_owned();
-            handovers::change(cluster, &id, HandoverChange::Abort(other.run, reason)).await?;
+            handovers::change(cluster, id, HandoverChange::Abort(other.run, reason)).await?;
         }
     }
-    find(cluster, &id)
+    Ok(find(cluster, id)?.1)
 }
 
 /// The outcome of an attempt to rescale a job by a handover.
@@ -180,7 +219,7 @@ async fn hand_over(
     job: &str,
     record: &JobRecord,
     spec: &JobSpec,
-    id: Option<String>,
+    mut request: Request,
 ) -> Result<HandoverOutcome, Failure> {
     let Rescaler { cluster, orders, .. } = rescaler;
     // A rescale keeps the program, so it needs no trial.
@@ -189,9 +228,9 @@ async fn hand_over(
         return Ok(HandoverOutcome::NotPossible(obstacle));
     }
 
-    let client_follows = id.is_some();
-    let id = id.unwrap_or_else(random_id);
-    handovers::prepare(cluster, job, record, id.clone(), spec.clone(), options).await?;
+    let client_follows = request.entry.id.is_some();
+    let id = request.entry.id.get_or_insert_with(random_id).clone();
+    handovers::prepare(cluster, job, record, request, spec.clone(), options, Way::Beside).await?;
     if client_follows {
         return Ok(HandoverOutcome::Started);
     }
@@ -208,29 +247,16 @@ async fn hand_over(
 }
 
 /// Restarts a job with the parallelism of `spec`.
-async fn restart_with(rescaler: &Rescaler, id: &str, spec: JobSpec) -> Result<(), Failure> {
+async fn restart_with(
+    rescaler: &Rescaler,
+    id: &str,
+    spec: JobSpec,
+    request: Request,
+) -> Result<(), Failure> {
     let Rescaler { cluster, orders, .. } = rescaler;
     let (id, record) = find(cluster, id)?;
     let slots = spec.slots;
-
-    let sessions = orders.scheduler.sessions().await?;
-    let taskmanagers = taskmanagers_of(cluster, &sessions, &record);
-    let free: u32 = taskmanagers.iter().map(|taskmanager| taskmanager.free).sum();
-    // The job returns its current slots before it resumes.
-    let is_alive = |site: &&WorkerSite| {
-        taskmanagers.iter().any(|taskmanager| taskmanager.id == site.taskmanager)
-    };
-    let held: u32 = if has_live_master(&sessions, &id, &record) {
-        record.workers.iter().filter(is_alive).map(|site| site.slots).sum()
-    } else {
-        0
-    };
-    if slots > free + held {
-        return Err(Failure::Invalid(format!(
-            "the job would need {slots} slots, and {} are free or its own; start another TaskManager first",
-            free + held
-        )));
-    }
+    check_slots_in_place(orders, &id, &record, slots).await?;
 
     // A waiting job resumes from its newest checkpoint. It may wait for slots, and a lower parallelism lets it run.
     let waits = record.status != JobStatus::Running;
@@ -239,7 +265,7 @@ async fn restart_with(rescaler: &Rescaler, id: &str, spec: JobSpec) -> Result<()
     }
 
     tracing::debug!(job = id, run = record.run, slots, "rescaling a job");
-    cluster.change(Command::rescale(&id, record.run, &spec)).await
+    cluster.carry_out(vec![id.clone()], request, Command::rescale(&id, record.run, &spec)).await
 }
 
 /// Starts another run of a job from a fresh checkpoint. The scheduler places it anew.
@@ -247,13 +273,18 @@ pub(crate) async fn restart_elsewhere(rescaler: &Rescaler, id: &str) -> Result<(
     let cluster = &rescaler.cluster;
     take_checkpoint(rescaler, id).await?;
     let (id, record) = find(cluster, id)?;
-    cluster.change(Command::rescale(&id, record.run, &record.spec)).await
+
+    let moved = Ok("the job leaves a TaskManager that stops".to_owned());
+    let request = request_of(HistoryKind::Move, "").with_result(moved);
+    cluster
+        .carry_out(vec![id.clone()], request, Command::rescale(&id, record.run, &record.spec))
+        .await
 }
 
 /// Takes a checkpoint, so that no work is repeated after the restart.
 async fn take_checkpoint(rescaler: &Rescaler, id: &str) -> Result<(), Failure> {
     let Rescaler { cluster, orders, .. } = rescaler;
-    let order = give_order(orders, id, None, OrderAction::Checkpoint).await?;
+    let order = give_order(orders, id, None, OrderAction::Checkpoint, None).await?;
     let taken = wait_for(cluster, id, |record| {
         let asked = record.orders.iter().find(|known| known.order.id == order);
         let ended = record.end.as_ref().map(|_| Err("the job has ended".to_owned()));

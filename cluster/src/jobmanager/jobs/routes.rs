@@ -3,21 +3,24 @@
 use super::logs::Logs;
 use super::masters::start_response;
 use super::orders::{Orders, check_id, find, give_order};
-use super::specs::{check_environment, complete};
+use super::requests::request_with_id;
+use super::specs::{check_environment, complete, resolve_program};
 use super::start::add_job;
+use super::variables::Variables;
 use crate::actor::Mailbox;
 use crate::jobmanager::forward::relay;
-use crate::jobmanager::http::{Answer, Entry, Failure, Permission, routes};
+use crate::jobmanager::http::{Answer, Caller, Entry, Failure, routes};
 use crate::jobmanager::relay::{MasterAddress, Masters};
 use crate::jobmanager::scheduler::Scheduler;
 use crate::jobmanager::state::{Cluster, ProgramStore, Sessions, master_key};
-use crate::registry::{JobRecord, Origin};
+use crate::registry::{HistoryKind, JobRecord, Origin};
 use actix_web::http::{Method, header};
 use actix_web::web::{Bytes, Data, Json, Path, Query, ReqData};
 use actix_web::{HttpRequest, HttpResponse};
 use futures_util::stream;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
@@ -58,9 +61,9 @@ pub(crate) const ROUTES: &[Entry] = routes! {
     GET(Read) "/tidegate/v1/jobs/{job}/end" => end, answers::<Option<JobEnd>>();
     /// Returns the entry of a job in the list.
     GET(Read) "/tidegate/v1/jobs/{job}/summary" => summary, answers::<JobSummary>();
-    /// Orders a job to take a checkpoint or savepoint, to stop or to cancel; a repeated request with the same id has no second
-    /// effect.
-    POST(Change) "/tidegate/v1/jobs/{job}/orders" => order, takes::<OrderAction>(), answers::<String>(), asks::<OrderId>();
+    /// Orders a job to take a checkpoint or savepoint, to stop or to cancel; a repeated request has no second effect, and another
+    /// one with the same id gets status 409.
+    POST(Change) "/tidegate/v1/jobs/{job}/orders" => order, takes::<OrderAction>(), answers::<String>(), asks::<OrderId>(), audits(name_order);
     /// Returns the answer to an order; null until it has one.
     GET(Read) "/tidegate/v1/jobs/{job}/orders/{order}" => answer, answers::<Option<Result<String, String>>>();
     /// Describes the graph and the settings of a job.
@@ -143,7 +146,7 @@ pub struct JobSummary {
 impl JobSummary {
     pub(crate) fn new(id: &str, job: &JobRecord, sessions: &Sessions) -> Self {
         let error = job.end.as_ref().and_then(|end| end.error.as_ref());
-        JobSummary {
+        let mut summary = JobSummary {
             id: id.to_owned(),
             name: job.spec.name.clone(),
             status: job.status,
@@ -162,7 +165,15 @@ impl JobSummary {
             loss: job.restarts.last().cloned(),
             region: job.placement.region.clone(),
             handover: job.handovers.current.as_ref().map(|current| current.step.to_string()),
+        };
+
+        let loss = summary.loss.as_mut().map(|loss| &mut loss.reason);
+        let texts =
+            [summary.waits.as_mut(), summary.error.as_mut(), summary.problem.as_mut(), loss];
+        for text in texts.into_iter().flatten() {
+            Variables::of([job]).hide(text);
         }
+        summary
     }
 }
 
@@ -222,7 +233,7 @@ async fn submit(
     job: Path<String>,
     options: Query<SubmitOptions>,
     spec: Json<JobSpec>,
-    caller: ReqData<Permission>,
+    caller: ReqData<Caller>,
     cluster: Data<Cluster>,
     programs: Data<ProgramStore>,
     logs: Data<Logs>,
@@ -230,14 +241,17 @@ async fn submit(
     check_id("job id", &job)?;
     check_environment(&spec)?;
     let mut spec = spec.into_inner();
-    complete(&mut spec, None, *caller, &cluster, &programs, &logs).await?;
+    resolve_program(&cluster, &mut spec);
+    let content = (&spec, options.by_name, options.without_state);
+    let request = request_with_id(HistoryKind::Submission, &caller, &job, &content);
+    complete(&mut spec, None, caller.may, &cluster, &programs, &logs).await?;
 
     let origin = match (options.by_name, options.without_state) {
         (false, _) => Origin::Arguments,
         (true, false) => Origin::Name,
         (true, true) => Origin::NameWithoutState,
     };
-    add_job(&cluster, &programs, *caller, &job, spec, origin).await?;
+    add_job(&cluster, &programs, caller.may, request, spec, origin).await?;
     Ok(HttpResponse::Ok().finish())
 }
 
@@ -262,28 +276,34 @@ struct OrderId {
     id: Option<String>,
 }
 
+fn name_order(body: &Value) -> Option<&str> {
+    body.as_str().or_else(|| Some(body.as_object()?.keys().next()?))
+}
+
 async fn order(
     job: Path<String>,
-    order: Query<OrderId>,
-    action: Json<OrderAction>,
+    Query(order): Query<OrderId>,
+    Json(action): Json<OrderAction>,
+    caller: ReqData<Caller>,
     orders: Data<Orders>,
 ) -> Answer {
-    let id = give_order(&orders, &job, order.into_inner().id, action.into_inner()).await?;
+    let id = give_order(&orders, &job, order.id, action, Some(&caller)).await?;
     Ok(HttpResponse::Ok().json(id))
 }
 
 async fn answer(path: Path<(String, String)>, cluster: Data<Cluster>) -> Answer {
     let (job, order) = path.into_inner();
     let (_, record) = find(&cluster, &job)?;
-    let found = record
-        .orders
-        .into_iter()
-        .find(|known| known.order.id == order)
-        .ok_or_else(|| Failure::Missing(format!("job {job} has no order {order}")))?;
+    let recent = record.orders.iter().find(|known| known.order.id == order);
+    let recorded = record.find_request(HistoryKind::Checkpoint, &order);
+    if recent.is_none() && recorded.is_none() {
+        return Err(Failure::Missing(format!("job {job} has no order {order}")));
+    }
 
     // A job that has ended answers no more orders.
     let gone = record.end.is_some().then(|| Err("the job ended before that".to_owned()));
-    Ok(HttpResponse::Ok().json(found.answer.or(gone)))
+    let answer = recent.and_then(|known| known.answer.clone());
+    Ok(HttpResponse::Ok().json(answer.or_else(|| recorded?.entry.outcome()).or(gone)))
 }
 
 /// Forwards a request to the job's master. After the end of the job, its last report has the answer.

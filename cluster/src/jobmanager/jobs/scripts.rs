@@ -3,9 +3,9 @@
 use crate::jobmanager::http::{Failure, Permission};
 use crate::jobmanager::programs::routes::fetch_if_missing;
 use crate::jobmanager::state::{Cluster, ProgramStore};
-use crate::registry::JobRecord;
 use crate::registry::arguments::{restore_locations, without_restore};
-use tidegate_actors::cluster_client::{JOB_REGION_VARIABLE, JobSpec};
+use crate::registry::{JobRecord, absolute};
+use tidegate_actors::cluster_client::{JOB_NAME_VARIABLE, JOB_REGION_VARIABLE, JobSpec};
 
 /// Fails if a caller would start SQL anew, and may not.
 pub(crate) async fn check_script(
@@ -51,27 +51,28 @@ fn repeats(spec: &JobSpec, job: &JobRecord) -> bool {
     let versions = || versions.into_iter().flatten();
 
     let is_own = |location: &str| {
-        let location = location.trim_end_matches('/');
-        job.savepoints().any(|(_, saved)| saved == location)
-            || job.checkpoints.iter().any(|checkpoint| checkpoint.location == location)
-            || versions().any(|known| {
-                restore_locations(&known.arguments).any(|own| own.trim_end_matches('/') == location)
-            })
+        let is_same = |own: &str| absolute(&job.spec, own) == absolute(spec, location);
+        job.savepoints().iter().any(|saved| is_same(&saved.location))
+            || job.checkpoints.iter().any(|checkpoint| is_same(&checkpoint.location))
+            || versions().any(|known| restore_locations(&known.arguments).any(is_same))
     };
     versions().any(|known| is_same_start(spec, known))
         && restore_locations(&spec.arguments).all(is_own)
 }
 
-/// Returns `true` if two jobs differ at most in their state, their region and their size.
+/// Returns `true` if two jobs differ at most in their state, their region, their name and their size.
 fn is_same_start(one: &JobSpec, other: &JobSpec) -> bool {
-    let variables = |spec: &JobSpec| {
-        let mut variables = spec.environment.clone();
-        variables.retain(|(name, _)| name != JOB_REGION_VARIABLE);
-        variables
-    };
-
     one.artifact == other.artifact
         && one.folder == other.folder
         && without_restore(&one.arguments) == without_restore(&other.arguments)
-        && variables(one) == variables(other)
+        && own_variables(one) == own_variables(other)
+}
+
+/// Returns the environment of a job, without the variables that only pass on its region and its name.
+pub(super) fn own_variables(spec: &JobSpec) -> Vec<(String, String)> {
+    let mut variables = spec.environment.clone();
+    variables.retain(|(name, value)| {
+        name != JOB_REGION_VARIABLE && (name != JOB_NAME_VARIABLE || *value != spec.name)
+    });
+    variables
 }

@@ -19,6 +19,15 @@ pub(crate) fn check_environment(spec: &JobSpec) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Names the program by its hash, if a client has sent the id of its upload.
+pub(super) fn resolve_program(cluster: &Cluster, spec: &mut JobSpec) {
+    if let Some(uploaded) =
+        cluster.replica.read(|state| state.programs.get(&spec.artifact).cloned())
+    {
+        spec.artifact = uploaded.artifact;
+    }
+}
+
 /// Takes the size of a job from the plan of its program. `upgraded` is the job that it replaces.
 pub(super) async fn complete(
     spec: &mut JobSpec,
@@ -34,11 +43,6 @@ pub(super) async fn complete(
         return Ok(());
     }
 
-    if let Some(uploaded) =
-        cluster.replica.read(|state| state.programs.get(&spec.artifact).cloned())
-    {
-        spec.artifact = uploaded.artifact;
-    }
     if spec.folder.is_empty() && !has_size {
         spec.folder = default_folder(upgraded);
     }
@@ -55,14 +59,21 @@ pub(super) async fn complete(
     };
 
     let is_unnamed = spec.name.is_empty();
-    match plan {
-        Ok(plan) => fit_to_plan(spec, &plan),
+    let planned_name = match plan {
+        Ok(plan) => {
+            fit_to_plan(spec, &plan);
+            plan.job
+        }
         // With a size, it can wait for its program or for a TaskManager.
-        Err(_) if has_size => return Ok(()),
+        Err(_) if has_size => String::new(),
         Err(failure) => return Err(failure),
-    }
+    };
+
     if is_unnamed && let Some(upgraded) = upgraded {
         keep_name(spec, upgraded);
+    } else if spec.name != planned_name {
+        // The job's errors, metrics and sinks must have the name that the list has.
+        set_variable(spec, JOB_NAME_VARIABLE.to_owned(), spec.name.clone());
     }
     Ok(())
 }

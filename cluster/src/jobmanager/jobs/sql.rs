@@ -3,23 +3,25 @@
 
 use super::logs::Logs;
 use super::orders::{Orders, check_id, find};
-use super::plans::{fit_to_plan, run_for_plan};
+use super::plans::{fit_to_plan, keep_size, run_for_plan};
+use super::requests::request_with_id;
 use super::scripts::{may_start_sql, script_refused};
 use super::specs::{check_environment, default_folder, keep_name, set_variable};
 use super::start::add_job;
 use super::upgrade::start_upgrade;
-use crate::jobmanager::http::{Answer, Entry, Failure, Permission, routes};
+use crate::jobmanager::http::{Answer, Caller, Entry, Failure, routes};
 use crate::jobmanager::programs::routes::fetch_if_missing;
 use crate::jobmanager::programs::sql_program::sql_program;
 use crate::jobmanager::state::{Cluster, ProgramStore};
-use crate::registry::Origin;
 use crate::registry::arguments::{allowing_non_restored_state, without_restore};
+use crate::registry::{HistoryKind, Origin, Request};
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Json, ReqData};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use std::collections::BTreeMap;
-use tidegate_actors::cluster_client::{HandoverOptions, JobSpec};
+use tidegate_actors::cluster_client::{GIVEN_VARIABLES, HandoverOptions, JobSpec};
 use tidegate_actors::runner::random_id;
 use tidegate_engine::graph::Plan;
 
@@ -28,8 +30,12 @@ const MAX_SCRIPT_BYTES: usize = 128_000;
 
 pub(crate) const ROUTES: &[Entry] = routes! {
     /// Checks a SQL script, submits it, or upgrades a job to it; this requires the admin role unless security.sql.role is submit.
-    POST(Start) "/tidegate/v1/sql" => run, takes::<SqlRequest>(), answers::<SqlAnswer>(), fails::<SqlError>(422);
+    POST(Start) "/tidegate/v1/sql" => run, takes::<SqlRequest>(), answers::<SqlAnswer>(), fails::<SqlError>(422), audits(name_action);
 };
+
+fn name_action(body: &Value) -> Option<&str> {
+    if body["options"]["check"] == true { Some("check") } else { body["action"].as_str() }
+}
 
 /// A script, and what to do with it.
 #[derive(Deserialize, JsonSchema)]
@@ -41,12 +47,12 @@ struct SqlRequest {
     action: Action,
     /// For an upgrade: the id or the name of a running SQL job.
     job: Option<String>,
-    /// The id of the new job or of the handover. A repeated request with it has no second effect.
+    /// The id of the new job or of the handover. A repeated request has no second effect, and another one with this id fails.
     #[schemars(pattern("^[0-9a-fA-F]{32}$"))]
     id: Option<String>,
     /// Options of `tidegate sql`, such as `--parallelism=4`. Without them, an upgrade keeps the job's options and size.
     arguments: Option<Vec<String>>,
-    /// The values of `${NAME}` in the script, which no route shows. An upgrade keeps the others.
+    /// The values of `${NAME}` in the options of the script. Errors and logs show the names instead. An upgrade keeps the others.
     #[serde(default)]
     variables: BTreeMap<String, String>,
     /// The folder on the TaskManagers at which relative paths start. By default, it is the leader's working directory.
@@ -125,9 +131,31 @@ impl SqlRequest {
             (Action::Check | Action::Submit, Some(_)) => {
                 "only an upgrade has a \"job\"; to check one, send the action upgrade with \"options\": {\"check\": true}"
             }
+            (Action::Submit, None) if self.options.check => {
+                "\"options\" are those of an upgrade; to check a new script, send the action check"
+            }
             _ => return self.id.iter().try_for_each(|id| check_id("id", id)),
         };
         Err(Failure::Invalid(format!("could not take the script: {reason}")))
+    }
+
+    /// Describes this request for the history of its job.
+    fn describe(&self, kind: HistoryKind, caller: &Caller, id: &str) -> Request {
+        let SqlRequest {
+            script,
+            arguments,
+            variables,
+            folder,
+            allow_non_restored_state,
+            options,
+            ..
+        } = self;
+        request_with_id(
+            kind,
+            caller,
+            id,
+            &(script, arguments, variables, folder, allow_non_restored_state, options),
+        )
     }
 
     /// Returns the job of this script. It has all that the request leaves out from the job that it upgrades.
@@ -174,13 +202,15 @@ fn options_of(job: &JobSpec) -> Vec<String> {
     options
 }
 
-/// Gives a plan the size to which a job was rescaled. Its vertices may have other numbers now.
-fn keep_size(spec: &mut JobSpec, plan: &mut Plan, upgraded: &JobSpec) {
-    let Some(size) = upgraded.parallelism.values().max() else { return };
-    for vertex in plan.vertices.iter_mut().filter(|vertex| !vertex.is_fixed) {
-        vertex.parallelism = vertex.max_parallelism.min(*size);
-        spec.parallelism.insert(vertex.id, vertex.parallelism);
-    }
+/// Returns the job that checks a script for a cluster, and for variables that would stay text.
+fn for_check(spec: &JobSpec) -> JobSpec {
+    let names: Vec<_> = spec.environment.iter().map(|(name, _)| name).collect();
+    let names = serde_json::to_string(&names).unwrap_or_default();
+
+    let mut checked = spec.clone();
+    checked.arguments.push("--for-cluster".to_owned());
+    set_variable(&mut checked, GIVEN_VARIABLES.to_owned(), names);
+    checked
 }
 
 /// Returns the id and the description of a job that runs SQL.
@@ -202,14 +232,14 @@ async fn find_sql_job(
 
 async fn run(
     Json(request): Json<SqlRequest>,
-    caller: ReqData<Permission>,
+    caller: ReqData<Caller>,
     cluster: Data<Cluster>,
     programs: Data<ProgramStore>,
     orders: Data<Orders>,
     logs: Data<Logs>,
 ) -> Answer {
     // Even a check reads files, to find their columns.
-    if !may_start_sql(&cluster, *caller) {
+    if !may_start_sql(&cluster, caller.may) {
         return Err(script_refused());
     }
     request.check()?;
@@ -221,9 +251,7 @@ async fn run(
     let mut spec = request.spec(sql_program(&cluster, &programs).await?, &upgraded);
     check_environment(&spec)?;
 
-    let mut checked = spec.clone();
-    checked.arguments.push("--for-cluster".to_owned());
-    let run = run_for_plan(&logs, &checked).await?;
+    let run = run_for_plan(&logs, &for_check(&spec)).await?;
     if let Some(error) = SqlError::find(&run.printed) {
         return Ok(HttpResponse::UnprocessableEntity().json(error));
     }
@@ -234,16 +262,18 @@ async fn run(
     }
     fit_to_plan(&mut spec, &plan);
 
-    let id = request.id.unwrap_or_else(random_id).to_lowercase();
+    let id = request.id.clone().unwrap_or_else(random_id).to_lowercase();
     let (job, handover) = match request.action {
         Action::Check => (None, None),
         Action::Submit => {
-            add_job(&cluster, &programs, *caller, &id, spec, Origin::Arguments).await?;
+            let submission = request.describe(HistoryKind::Submission, &caller, &id);
+            add_job(&cluster, &programs, caller.may, submission, spec, Origin::Arguments).await?;
             (Some(id), None)
         }
         Action::Upgrade => {
             keep_name(&mut spec, &upgraded);
-            start_upgrade(&orders, &upgraded_id, id.clone(), spec, request.options).await?;
+            let upgrade = request.describe(HistoryKind::Upgrade, &caller, &id);
+            start_upgrade(&orders, &upgraded_id, upgrade, spec, request.options).await?;
             (Some(upgraded_id), Some(id))
         }
     };

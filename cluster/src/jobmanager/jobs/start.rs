@@ -1,28 +1,31 @@
 //! Adds a job to the cluster state, with the state of the job that it continues.
 
-use super::scripts::check_script;
+use super::requests::describe_program;
+use super::scripts::{check_script, own_variables};
 use crate::jobmanager::http::{Failure, Permission};
 use crate::jobmanager::regions::check_region;
 use crate::jobmanager::state::{Cluster, ProgramStore};
 use crate::registry::arguments::{restore_location, without_restore};
-use crate::registry::{ClusterState, Command, Origin, Refused};
+use crate::registry::{ClusterState, Command, JobRecord, Origin, Refused, Request};
 use tidegate_actors::cluster_client::{JOB_REGION_VARIABLE, JobSpec};
 use tidegate_engine::clock::Clock;
 
 /// The most attempts to plan one start. A plan becomes outdated if another request is faster.
 const MAX_PLANS: usize = 20;
 
-/// Adds a job to the cluster state. A repeated request has no second effect. Fails if another job has the same id.
+/// Adds the job with the id of a request to the cluster state. A repeated request has no second effect. Fails if another job has
+/// the same id.
 pub(crate) async fn add_job(
     cluster: &Cluster,
     programs: &ProgramStore,
     caller: Permission,
-    id: &str,
+    mut request: Request,
     spec: JobSpec,
     origin: Origin<'_>,
 ) -> Result<(), Failure> {
+    let id = request.id().to_owned();
     for _ in 0..MAX_PLANS {
-        let planned = cluster.replica.read(|state| plan(cluster, state, id, &spec, origin));
+        let planned = cluster.replica.read(|state| plan(cluster, state, &request, &spec, origin));
         let Some(command) = planned? else {
             return Ok(());
         };
@@ -31,11 +34,15 @@ pub(crate) async fn add_job(
             // Only the plan tells the state from which the job starts.
             check_script(cluster, programs, caller, spec).await?;
             check_chosen_region(cluster, spec)?;
-            tracing::debug!(job = id, from = restore_location(&spec.arguments), "submitted a job");
+
+            let from = restore_location(&spec.arguments);
+            tracing::debug!(job = id, from, "submitted a job");
+            let from = from.map(|location| format!(", from {location}")).unwrap_or_default();
+            request = request.with_detail(describe_program(spec) + &from);
         }
-        match cluster.change(command).await {
+        match cluster.carry_out(vec![id.clone()], request.clone(), command).await {
             // The next round checks which job the cluster state has under this id.
-            Ok(()) | Err(Failure::Refused(Refused::Outdated(_))) => {}
+            Ok(()) | Err(Failure::Refused(Refused::Outdated(_) | Refused::UsedId(_))) => {}
             Err(failure) => return Err(failure),
         }
     }
@@ -49,23 +56,27 @@ pub(crate) async fn add_job(
 /// Returns `true` if two jobs differ at most in the state and the region in which they have started.
 pub(crate) fn is_same_submission(one: &JobSpec, other: &JobSpec) -> bool {
     let [one, other] = [one, other].map(|spec| {
-        let mut spec = JobSpec { arguments: without_restore(&spec.arguments), ..spec.clone() };
-        spec.environment.retain(|(name, _)| name != JOB_REGION_VARIABLE);
-        spec
+        let arguments = without_restore(&spec.arguments);
+        JobSpec { arguments, environment: own_variables(spec), ..spec.clone() }
     });
-    one.has_program_of(&other)
+    one.has_program_of(&other) && one.name == other.name
 }
 
 /// Returns the command that adds the job; `None` if the cluster state has it.
 fn plan(
     cluster: &Cluster,
     state: &ClusterState,
-    id: &str,
+    request: &Request,
     spec: &JobSpec,
     origin: Origin<'_>,
 ) -> Result<Option<Command>, Failure> {
+    // The requests of older jobs were not recorded.
+    let repeats = |known: &JobRecord| {
+        known.has_request(request).is_ok_and(|has| has || is_same_submission(&known.spec, spec))
+    };
+    let id = request.id();
     match state.jobs.get(id) {
-        Some(known) if is_same_submission(&known.spec, spec) => return Ok(None),
+        Some(known) if repeats(known) => return Ok(None),
         Some(_) => {
             return Err(Failure::Conflict(format!(
                 "could not submit the job: {id} is the id of another one; choose a new id"

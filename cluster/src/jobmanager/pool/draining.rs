@@ -119,7 +119,11 @@ mod tests {
             address: None,
             call: None,
             answers: orders
-                .map(|asked| OrderAnswer { id: asked.order.id, result: Ok("1".to_owned()) })
+                .map(|asked| OrderAnswer {
+                    id: asked.order.id,
+                    result: Ok("1".to_owned()),
+                    bytes: None,
+                })
                 .collect(),
             restart: None,
             at: 1,

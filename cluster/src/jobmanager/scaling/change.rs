@@ -5,7 +5,7 @@ use crate::actor::Mailbox;
 use crate::jobmanager::http::Failure;
 use crate::jobmanager::jobs::handovers::taskmanagers_of;
 use crate::jobmanager::jobs::orders::find;
-use crate::jobmanager::jobs::rescale::{RescaleOptions, Rescaler, rescale_job};
+use crate::jobmanager::jobs::rescale::{Rescale, Rescaler, rescale_job};
 use crate::jobmanager::pool::{GetProblems, Pool};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -81,5 +81,5 @@ async fn rescale(
         return Err(Failure::Late(reason));
     }
 
-    rescale_job(rescaler, job, to, &RescaleOptions::default()).await
+    rescale_job(rescaler, job, to, Rescale::by("autoscaler")).await
 }

@@ -22,6 +22,7 @@ pub(in crate::jobmanager) fn log_decision(command: &Command) {
         }
         Command::Handover { job, change, .. } => match change {
             HandoverChange::Prepare { run, .. } => tracing::info!(job, run, "starting a handover"),
+            HandoverChange::Replace { .. } => tracing::info!(job, "replacing the job's program"),
             HandoverChange::Assign(run, next) => {
                 tracing::debug!(job, run, master = next.master, "placing the next run")
             }

@@ -5,12 +5,16 @@ use super::{View, place_workers};
 use crate::jobmanager::state::master_key;
 use crate::registry::{Command, Handover, HandoverChange, JobRecord, NextRun};
 use std::collections::BTreeMap;
-use tidegate_actors::journal::shortened;
+use tidegate_actors::cluster_client::{JobOrder, OrderAction};
+use tidegate_actors::journal::{JobStatus, shortened};
 
 /// The longest time from the switch to the first checkpoint of the new run, beside a multiple of the time before the switch:
 /// both grow with the state. A checkpoint that still advances may take longer.
 const FIRST_CHECKPOINT_TIMEOUT_MS: i64 = 60_000;
 const PREPARATION_FACTOR: i64 = 3;
+
+/// The time in which the program of a handover in place may reach the record that has failed the previous one.
+const PROBATION_MS: i64 = 5000;
 
 impl View<'_> {
     /// Rolls a job back if its new run has lost its master, or takes no checkpoint. Returns `true` if so.
@@ -18,17 +22,21 @@ impl View<'_> {
         let Some(handover) = &job.handovers.current else {
             return false;
         };
-        if !job.handovers.can_go_back() {
+        if !job.handovers.can_go_back() || job.handovers.waits_for_run(job.next_run()) {
             return false;
         }
 
+        let waited = match handover.is_in_place {
+            true => self.order_first_checkpoint(id, job, commands),
+            false => self.now - handover.since,
+        };
         let preparation = handover.since.saturating_sub(handover.requested).max(0);
         let timeout = FIRST_CHECKPOINT_TIMEOUT_MS + PREPARATION_FACTOR * preparation;
         // A new leader may not have heard from the master yet.
         let is_stuck = self.has_all_reports && !self.sessions.is_saving(&master_key(id, job.run));
         let reason = match self.find_loss(id, job) {
             Some(loss) => format!("the master of the new run {loss}"),
-            None if is_stuck && self.now - handover.since > timeout => {
+            None if is_stuck && waited > timeout => {
                 format!("the new run has completed no checkpoint within {} s", timeout / 1000)
             }
             None => return false,
@@ -36,6 +44,25 @@ impl View<'_> {
 
         commands.push(self.change(id, HandoverChange::Abort(handover.run, shortened(reason))));
         true
+    }
+
+    /// Ends a handover in place with a checkpoint, as the job's interval may be long. Returns the time for which the job has run.
+    fn order_first_checkpoint(
+        &self,
+        id: &str,
+        job: &JobRecord,
+        commands: &mut Vec<Command>,
+    ) -> i64 {
+        let since =
+            job.times.get(&job.status.to_string()).filter(|_| job.status == JobStatus::Running);
+        let running = since.map_or(0, |since| self.now - since);
+
+        let order =
+            JobOrder { id: format!("first-of-run-{}", job.run), action: OrderAction::Checkpoint };
+        if running > PROBATION_MS && job.orders.iter().all(|known| known.order != order) {
+            commands.push(Command::Order { job: id.to_owned(), order, at: self.now });
+        }
+        running
     }
 
     /// Schedules the run that waits for the switch, if the job has one.

@@ -114,6 +114,7 @@ fn a_handover_is_not_rolled_back_while_its_first_checkpoint_advances() {
     decide(&mut state, &[("a", 1)]);
     let mut job = state.jobs["job0"].clone();
     job.handovers.current = Some(Box::new(Handover {
+        is_in_place: false,
         id: "upgrade".to_owned(),
         options: HandoverOptions::default(),
         run: job.run,

@@ -4,7 +4,7 @@ use crate::jobmanager::http::Failure;
 use crate::jobmanager::http::certificates::Clients;
 use crate::jobmanager::settings::JobManagerSettings;
 use crate::raft::Replica;
-use crate::registry::{ClusterState, Command, Member};
+use crate::registry::{ClusterState, Command, Member, Request};
 use crate::root_cause::root_cause;
 use reqwest::{Method, RequestBuilder};
 use serde::de::DeserializeOwned;
@@ -41,6 +41,24 @@ impl Cluster {
     /// Changes the cluster state. The change is durable once this returns.
     pub async fn change(&self, command: Command) -> Result<(), Failure> {
         Ok(self.replica.propose(command).await??)
+    }
+
+    /// Changes the cluster state for a request, which enters the history of these jobs.
+    pub async fn carry_out(
+        &self,
+        jobs: Vec<String>,
+        request: Request,
+        command: Command,
+    ) -> Result<(), Failure> {
+        if !self.replica.read(ClusterState::knows_requests) {
+            return self.change(command).await;
+        }
+        self.change(Command::Request {
+            jobs,
+            request: Box::new(request),
+            command: Box::new(command),
+        })
+        .await
     }
 
     /// Begins a request to another JobManager.

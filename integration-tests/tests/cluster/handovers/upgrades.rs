@@ -28,6 +28,7 @@ fn a_job_is_upgraded_after_a_trial_and_goes_back_on_request() {
     job.flows(2);
     job.rescale(3);
     assert_has(&roll_back(), 0, &["has taken over"]);
+    assert_eq!(cluster.job(&job.id)["slots"], 3, "it keeps its size");
     job.flows(1);
     assert_eq!(job.ends_exactly_once(), [1, 2, 1]);
 }

@@ -385,6 +385,7 @@ pub(crate) fn run_jobmanager(mut arguments: JobManagerArgs) -> Result<(), String
         accept_programs: arguments.accept_programs
             || config.flag("web.submit.enable") == Some(true),
         submit_starts_sql: config.text("security.sql.role") == Some("submit"),
+        allowed_origins: config.allowed_origins(),
         taskmanager_timeout: arguments.taskmanager_timeout.map_or(timeout, Duration::from_millis),
         job_retention: config.time("jobstore.expiration-time").unwrap_or(DEFAULT_JOB_RETENTION),
         log_retention: log::retention(&config),
