@@ -36,6 +36,48 @@ fn a_program_is_uploaded_by_an_admin_and_started() {
     });
 }
 
+/// Lets the next request that starts a job arrive, and answers it with 503, as a JobManager does that has lost its leader.
+const LOSE_ANSWER: &str = "const real = window.fetch;
+    window.fetch = async (path, options) => {
+        const answer = await real(path, options);
+        if (!options?.body?.includes?.('\"submit\"')) return answer;
+        window.fetch = real;
+        return new Response('the leader was lost', { status: 503 });
+    };
+    return null";
+
+#[test]
+fn a_second_press_after_a_lost_answer_starts_no_second_job() {
+    const SCRIPT: &str = "CREATE TABLE n (a INT) WITH ('connector' = 'datagen', 'rows-per-second' = '1');\
+        CREATE TABLE o (a INT) WITH ('connector' = 'blackhole'); INSERT INTO o SELECT a FROM n";
+    if sql_program().is_none() {
+        return;
+    }
+    let cluster = Cluster::start(["--jobmanagers", "1", "--taskmanagers", "1", "--slots", "2"]);
+
+    browser::run(|page| async move {
+        page.open(address(&cluster.url(1)), "#/jobs/submit").await;
+        page.type_into("textarea", SCRIPT).await;
+        page.click("button.main").await;
+        take_role(&page, &cluster, "admin").await;
+
+        page.run(LOSE_ANSWER).await;
+        page.click("button.main").await;
+        page.shows("the leader was lost").await;
+        page.click("button.main").await;
+        page.shows("Dead letters").await;
+        assert_eq!(cluster.jobs().len(), 1);
+
+        page.run("location.hash = '#/jobs/submit'; return null").await;
+        page.click("button.main").await;
+        page.shows("A job named o is active already").await;
+        assert_eq!(cluster.jobs().len(), 1);
+        page.click("button.main").await;
+        page.shows("Dead letters").await;
+        assert_eq!(cluster.jobs().len(), 2);
+    });
+}
+
 #[test]
 fn a_script_is_checked_corrected_and_started() {
     const SCRIPT: &str = "CREATE TABLE notes (line STRING) WITH ('connector' = 'filesystem', 'path' = '${IN}',\n\

@@ -32,9 +32,13 @@ async function ask(path, { headers = {}, ...options } = {}) {
   if (token.get()) headers.authorization = `Bearer ${token.get()}`;
   // A path with a slash at its start belongs to Flink's API.
   const answer = await fetch(path.startsWith('/') ? `.${path}` : `./tidegate/v1/${path}`, { headers, ...options });
-  if (options.method === 'POST' && [401, 403].includes(answer.status)) token.onNeeded();
-  if (!answer.ok) throw new Refused(answer.status, await answer.text());
-  return answer;
+  if (answer.ok) return answer;
+
+  const refusal = new Refused(answer.status, await answer.text());
+  // No token helps a page behind a proxy that the cluster doesn't know.
+  const isOfProxy = refusal.message.includes('rest.allowed-origins');
+  if (options.method === 'POST' && [401, 403].includes(answer.status) && !isOfProxy) token.onNeeded();
+  throw refusal;
 }
 
 export async function get(path, options = {}) {

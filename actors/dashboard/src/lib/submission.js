@@ -32,8 +32,3 @@ export function wordAt(script, { line, column }) {
   const start = [...lines.slice(0, line - 1), inLine].join('\n').length;
   return [start, start + (script.slice(start).match(/^(\w+|'[^']*')/)?.[0].length ?? 1)];
 }
-
-/** Returns the id of a new job. */
-export function newId() {
-  return Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, '0')).join('');
-}

@@ -3,6 +3,7 @@
   import { get, send } from '../lib/api.js';
   import { pause } from '../lib/connection.svelte.js';
   import { live } from '../lib/live.svelte.js';
+  import { once } from '../lib/once.js';
 
   let problem = $state('');
   let told = $state('');
@@ -14,13 +15,17 @@
 
   /** Gives an order and waits for the job's answer. */
   async function order(action) {
-    const id = await send(`jobs/${job.id}/orders`, action);
-    for (;;) {
-      const answer = await get(`jobs/${job.id}/orders/${id}`);
-      if (answer?.Err) throw new Error(answer.Err);
-      if (answer) return answer.Ok;
-      await pause(300);
-    }
+    const orders = `jobs/${job.id}/orders`;
+    const answer = await once([orders, action], async (id) => {
+      await send(`${orders}?id=${id}`, action);
+      for (;;) {
+        const found = await get(`${orders}/${id}`);
+        if (found) return found;
+        await pause(300);
+      }
+    });
+    if (answer.Err) throw new Error(answer.Err);
+    return answer.Ok;
   }
 
   async function act(what) {
@@ -36,7 +41,7 @@
   const savepoint = () => act(async () => `Savepoint: ${await order({ savepoint: { folder: null } })}`);
   const stop = () => act(async () => `Stopped with savepoint ${await order({ stop: { folder: null, drain: false } })}`);
   // The end of the job is the answer.
-  const cancel = () => act(async () => (await send(`jobs/${job.id}/orders`, 'cancel'), ''));
+  const cancel = () => act(() => once([job.id, 'cancel'], (id) => send(`jobs/${job.id}/orders?id=${id}`, 'cancel').then(() => '')));
   const rescale = () =>
     act(async () => {
       await send(`jobs/${job.id}/parallelism`, parallelism);

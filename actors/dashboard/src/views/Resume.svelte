@@ -2,6 +2,7 @@
   // Submits an ended job again, with its state.
   import { get, send } from '../lib/api.js';
   import { live } from '../lib/live.svelte.js';
+  import { once } from '../lib/once.js';
   import { to } from '../lib/route.svelte.js';
 
   let dialog;
@@ -24,7 +25,7 @@
   async function resume() {
     isBusy = true;
     try {
-      const id = await send(`jobs/${job.id}/resume`, null);
+      const id = await once([job.id, 'resume'], (id) => send(`jobs/${job.id}/resume?id=${id}`, null));
       dialog.close();
       location.hash = to('', { at: null }, id);
     } catch (error) {

@@ -7,11 +7,12 @@
   // Submits a script or a program. The cluster refuses what the token's role doesn't allow, and says which role would.
   import { get, send, upload } from '../lib/api.js';
   import { moment } from '../lib/format.js';
+  import { idOf, once } from '../lib/once.js';
   import { to } from '../lib/route.svelte.js';
-  import { newId, variablesIn, wordAt, words } from '../lib/submission.js';
+  import { variablesIn, wordAt, words } from '../lib/submission.js';
 
   /** @typedef {{ id: number, parallelism: number, operators: { name: string }[] }} Vertex */
-  /** @typedef {{ job: string | null, warnings: string[], plan: { vertices: Vertex[] } }} Checked */
+  /** @typedef {{ job: string | null, warnings: string[], plan: { job: string, vertices: Vertex[] } }} Checked */
 
   let programs = $state.raw(/** @type {{ id: string, name: string, uploaded: number }[]} */ ([]));
   let program = $state('');
@@ -20,6 +21,9 @@
   let checked = $state.raw(/** @type {Checked | null} */ (null));
   let problem = $state('');
   let isBusy = $state(false);
+  // A second job of the same name would write the same output again. The next press for the same request submits it anyway.
+  let twins = $state.raw(/** @type {{ id: string, name: string }[]} */ ([]));
+  let warnedOf = '';
   const values = $state(/** @type {Record<string, string>} */ ({}));
 
   const options = () => {
@@ -33,12 +37,43 @@
     programs = (await get('/jars')).files;
   }
 
-  /** @param {'check' | 'submit'} action */
-  async function sendScript(action) {
+  /**
+   * Submits a job once, unless the user has yet to learn of an active one with its name.
+   * @param {object} request
+   * @param {() => Promise<string>} findName
+   * @param {(id: string) => Promise<void>} start
+   */
+  async function submitOnce(request, findName, start) {
+    const key = JSON.stringify(request);
+    const [name, jobs] = await Promise.all([findName(), get('jobs')]);
+    // If the job of a lost answer is among them, this press only repeats its request.
+    const isRepeated = jobs.some((job) => job.id === idOf(request));
+    const found = jobs.filter((job) => job.name === name && job.ended == null);
+    if (found.length > 0 && !isRepeated && warnedOf !== key) {
+      [twins, warnedOf] = [found, key];
+      return;
+    }
+
+    await once(request, start);
+    warnedOf = '';
+  }
+
+  function scriptRequest() {
     const given = variablesIn(draft.script).filter((name) => values[name]);
     const variables = Object.fromEntries(given.map((name) => [name, values[name]]));
-    checked = await send('sql', { action, script: draft.script, arguments: options(), variables, folder: draft.folder || null });
-    if (checked?.job && checked.warnings.length === 0) open(checked.job);
+    return { script: draft.script, arguments: options(), variables, folder: draft.folder || null };
+  }
+
+  /** @returns {Promise<Checked>} */
+  const checkScript = () => send('sql', { action: 'check', ...scriptRequest() });
+
+  async function sendScript() {
+    const request = scriptRequest();
+    const findName = async () => (await checkScript()).plan.job;
+    await submitOnce(request, findName, async (id) => {
+      checked = await send('sql', { action: 'submit', id, ...request });
+      if (checked?.warnings.length === 0) open(id);
+    });
   }
 
   async function sendProgram() {
@@ -50,14 +85,18 @@
       program = uploaded;
     }
 
-    const id = newId();
-    await send(`jobs/${id}/submit`, { artifact: program, arguments: given, folder: draft.folder });
-    open(id);
+    const request = { artifact: program, arguments: given, folder: draft.folder };
+    // That route has no folder, so the plan may fail. The submission itself reports each real mistake.
+    const findName = () => send(`/jars/${encodeURIComponent(program)}/plan`, { programArgsList: given }).then(({ plan }) => plan.name, () => '');
+    await submitOnce(request, findName, async (id) => {
+      await send(`jobs/${id}/submit`, request);
+      open(id);
+    });
   }
 
   /** @param {() => Promise<void>} work */
   async function act(work) {
-    [isBusy, problem, checked] = [true, '', null];
+    [isBusy, problem, checked, twins] = [true, '', null, []];
     await work().catch(({ message, place }) => {
       problem = place ? `Line ${place.line}, column ${place.column}: ${message}` : message;
       if (!place) return;
@@ -70,7 +109,7 @@
   /** @param {SubmitEvent} event */
   function submit(event) {
     event.preventDefault();
-    act(draft.kind === 'script' ? () => sendScript('submit') : sendProgram);
+    act(draft.kind === 'script' ? sendScript : sendProgram);
   }
 
   listPrograms().catch((error) => (problem = error.message));
@@ -112,12 +151,19 @@
   <label><input type="checkbox" name="records" bind:checked={draft.showsRecords} /> Show its records and state to all who may read</label>
 
   <div class="tools">
-    {#if draft.kind === 'script'}<button type="button" disabled={isBusy} onclick={() => act(() => sendScript('check'))}>Check</button>{/if}
+    {#if draft.kind === 'script'}<button type="button" disabled={isBusy} onclick={() => act(async () => void (checked = await checkScript()))}>Check</button>{/if}
     <button class="main" disabled={isBusy}>{isBusy ? 'Working...' : 'Submit'}</button>
     <span class="soft">New scripts and uploads require the admin role. The submit role can start a stored program.</span>
   </div>
 
   {#if problem}<pre role="alert" class="bad">{problem}</pre>{/if}
+  {#if twins.length}
+    <p role="alert">
+      <strong>! A job named {twins[0].name} is active already:</strong>
+      {#each twins.slice(0, 3) as twin (twin.id)}<a href={to('', {}, twin.id)}>{twin.id.slice(0, 8)}</a>{' '}{/each}
+      A second one would write the same output again. Press <em>Submit</em> once more to start it anyway.
+    </p>
+  {/if}
   {#if checked}
     <div role="status">
       <strong>{#if checked.job}<a href={to('', {}, checked.job)}>The job</a> was submitted.{:else}The script is valid.{/if}</strong>
