@@ -232,10 +232,11 @@ class Rest(unittest.TestCase):
         wait_until(lambda: self.cluster.get(f"jobs/{job}/end"))
         summary = self.cluster.get(f"jobs/{job}/summary")
         self.assertEqual((summary["status"], summary["attempt"]), ("FAILED", 1))
-        self.assertIn("pipeline.max-dead-letters allows: 3 instead of 2", summary["error"])
+        self.assertRegex(summary["error"], "too many records: 3, .* pipeline.max-dead-letters is 2")
 
     def test_a_script_tunes_rocksdb_and_the_cluster_lists_its_backend(self) -> None:
-        tuned = {"writebuffer.size": "8mb", "block.blocksize": "4096", "block.cache-size": "32 m", "bloom-filter.bits-per-key": "12.0"}
+        tuned = {"block.blocksize": "4096", "block.cache-size": "32 m", "bloom-filter.bits-per-key": "12.0"}
+        tuned |= {"writebuffer.size": "8 mebibytes", "column-families": "own, other"}
         settings = "".join(f"SET 'state.backend.rocksdb.{name}' = '{value}';" for name, value in tuned.items())
         (self.input / "2").write_text("".join(f"{number},1,{NOON}\n" for number in range(50_000)))
         script = f"{settings} CREATE TABLE b (shop STRING, x BIGINT, y BIGINT) WITH ('connector' = 'blackhole'); {TOTALS}"
@@ -248,8 +249,8 @@ class Rest(unittest.TestCase):
         self.assertIn("estimated_keys", backend["state"]["rocksdb"])
 
         used = self.cluster.get(f"jobs/{job}")["settings"]["state"]["rocksdb"]
-        names = ["write_buffer_size", "block_size", "cache_size", "bloom_bits_per_key"]
-        self.assertEqual([used[name] for name in names], [8 << 20, 4096, 32 << 20, 12])
+        names = ["write_buffer_size", "block_size", "cache_size", "bloom_bits_per_key", "column_families"]
+        self.assertEqual([used[name] for name in names], [8 << 20, 4096, 32 << 20, 12, ["own", "other"]])
         with urllib.request.urlopen(f"{self.leader()}/metrics") as answer:
             series = [line for line in answer.read().decode().splitlines() if line.startswith("tidegate_state_")]
         self.assertEqual({'job_name="b"' in line for line in series}, {True})

@@ -113,9 +113,15 @@ class Spoiled(unittest.TestCase):
             connection.sendall("\r\n".join([*lines, "", ""]).encode() + request.body())
 
     def read(self, path: str) -> Any:
-        answers = []
-        wait_until(lambda: answers.append(self.cluster.call(path)) or answers[-1][0] == 200)
-        return answers[-1][1]
+        answer: Any = None
+
+        def is_answered() -> bool:
+            nonlocal answer
+            status, answer = self.cluster.call(path)
+            return status == 200
+
+        wait_until(is_answered)
+        return answer
 
     def elect(self) -> None:
         follower = next(member["id"] for member in self.read("members") if not member["leader"])
@@ -201,7 +207,7 @@ class Spoiled(unittest.TestCase):
 
         first, second = "--source-rate=10", "--source-rate=20"
         submission = Request("jobs/{job}/submit", job, {"body": spec(10, name="eu")})
-        others = [{"body": spec(20, name="eu")}, {"body": spec(10, name="us")}, {"?": {"by-name": True}}]
+        others: list[dict[str, Any]] = [{"body": spec(20, name="eu")}, {"body": spec(10, name="us")}, {"?": {"by-name": True}}]
         self.try_all(submission, {"attempts": 1, f"eu RUNNING x1 {first}": 1}, *others)
         self.assertEqual(self.read(f"jobs/{job['job']}")["name"], "eu")
 
@@ -223,11 +229,13 @@ class Spoiled(unittest.TestCase):
         self.try_all(order({"savepoint": place}), {"savepoints": 1}, {"body": {"stop": place}}, {"body": {"savepoint": {}}})
         self.try_all(Request("jobs/{job}/dead-letters/retry", job, {"body": {"operator": "none"}}), {})
         stopped = {"savepoints": 1, f"eu RUNNING {size}": -1, f"eu FINISHED {size}": 1}
-        self.try_all(order({"stop": place | {"drain": False}}), stopped, {"body": "cancel"})
+        stop = order({"stop": place | {"drain": False}})
+        self.try_all(stop, stopped, {"body": "cancel"})
 
         job = {"job": new_id()}
         resumption = Request("jobs/{job}/resume", {"job": "eu"}, {"?": {"id": job["job"]}})
         self.try_all(resumption, {"attempts": 1, f"eu RUNNING {size}": 1})
+        self.assertEqual(self.send(replace(stop, parameters={"job": "eu"}))[0], 409, "the name now means another job")
         self.try_all(order("cancel"), {f"eu RUNNING {size}": -1, f"eu CANCELED {size}": 1}, {"body": "checkpoint"})
 
     def try_script(self) -> None:

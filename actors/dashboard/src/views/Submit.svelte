@@ -45,6 +45,7 @@
    */
   async function submitOnce(request, findName, start) {
     const key = JSON.stringify(request);
+    /** @type {[string, { id: string, name: string, ended: number | null }[]]} */
     const [name, jobs] = await Promise.all([findName(), get('jobs')]);
     // If the job of a lost answer is among them, this press only repeats its request.
     const isRepeated = jobs.some((job) => job.id === idOf(request));

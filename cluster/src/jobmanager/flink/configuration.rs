@@ -122,9 +122,10 @@ impl JobConfiguration {
         })
     }
 
-    /// Ignores the later settings if a program's `refusal` names one of them. Returns `true` if so.
+    /// Ignores the later settings if a program's `refusal` says that it doesn't know them. Returns `true` if so.
     pub fn ignore_later_settings(&mut self, refusal: &str) -> bool {
-        if !LATER_SETTINGS.iter().any(|name| refusal.contains(name)) {
+        if !LATER_SETTINGS.iter().any(|name| refusal.contains(&format!("unknown setting '{name}'")))
+        {
             return false;
         }
 

@@ -203,7 +203,7 @@ impl StartRequest {
         })
     }
 
-    /// Returns the plan of the job. Later settings that its program refuses are ignored, as they were before that had them.
+    /// Returns the plan of the job. An older program runs without the settings that it doesn't know.
     async fn plan(&mut self, logs: &Logs) -> Result<Plan, Failure> {
         match plan_of(logs, &self.spec).await {
             Err(refusal) if self.configuration.ignore_later_settings(&refusal.to_string()) => {

@@ -16,7 +16,7 @@ use shape::Shape;
 const MAX_UNKNOWN_FIELDS: usize = 100;
 
 /// Names up to this length may have one typing error, and longer ones two.
-const MAX_SHORT_NAME_CHARS: usize = 5;
+const MAX_SHORT_NAME_CHARS: usize = 6;
 
 /// Routes that do the same kind of work, so that people take the fields of one for those of another.
 const SISTERS: [&[&str]; 3] = [
@@ -37,15 +37,25 @@ const SISTERS: [&[&str]; 3] = [
     &["/tidegate/v1/regions/{region}/failover", "/tidegate/v1/regions/{region}/fail-back"],
 ];
 
-/// Fields, and the names that other tools have for them, in the form of [`plain`].
-const SYNONYMS: [(&str, &[&str]); 6] = [
-    ("check", &["dryrun", "checkonly", "validate", "validateonly", "simulate"]),
+/// The names by which people ask a request not to act, and for the folder of a savepoint.
+const CHECKS: &[&str] = &["check", "dryrun", "checkonly", "validate", "validateonly", "simulate"];
+const SAVEPOINT_FOLDERS: &[&str] =
+    &["savepointdir", "savepointdirectory", "savepointpath", "destination"];
+
+/// The ends of the paths of fields, and the names that other tools have for them, in the form of [`plain`].
+const SYNONYMS: [(&str, &[&str]); 8] = [
+    ("check", CHECKS),
     ("folder", &["targetdirectory", "directory", "dir", "path", "location", "target"]),
+    ("savepoint.folder", SAVEPOINT_FOLDERS),
+    ("stop.folder", SAVEPOINT_FOLDERS),
     ("arguments", &["args"]),
     ("environment", &["env"]),
     ("variables", &["vars"]),
-    ("savepointpath", &["restore", "savepoint", "fromsavepoint"]),
+    ("savepointPath", &["restore", "savepoint", "fromsavepoint"]),
 ];
+
+/// Fields that are also usual among a client's own labels.
+const USUAL_LABELS: [&str; 4] = ["name", "id", "job", "environment"];
 
 /// The unknown fields of a request that is carried out without them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -73,7 +83,7 @@ impl Field {
 
     fn means(&self, known: &Field) -> bool {
         let has_synonym = |(name, others): &(&str, &[&str])| {
-            *name == known.plain && others.contains(&self.plain.as_str())
+            known.path.ends_with(name) && others.contains(&self.plain.as_str())
         };
         self.plain == known.plain || SYNONYMS.iter().any(has_synonym)
     }
@@ -90,6 +100,7 @@ fn plain(name: &str) -> String {
 
 /// The fields of one route.
 pub(crate) struct Fields {
+    acts: bool,
     /// `None` if the route reads no body.
     body: Option<Shape>,
     query: Shape,
@@ -111,6 +122,7 @@ impl Fields {
             .flat_map(|sister| fields_of(sister).into_iter().map(|field| (sister.path, field)));
 
         Fields {
+            acts: !entry.reads(),
             body: entry.takes.map(Shape::of),
             query: entry.asks.map(Shape::of).unwrap_or_default(),
             known: fields_of(entry),
@@ -154,6 +166,13 @@ impl Fields {
             alike.min_by_key(|known| (!field.means(known), known.level() != field.level()));
         if let Some(known) = nearest {
             return Some(did_you_mean(field, known));
+        }
+
+        if self.acts && CHECKS.contains(&field.plain.as_str()) {
+            return Some(format!(
+                "unknown field '{}'; this route can't check a request without carrying it out",
+                field.path
+            ));
         }
 
         let (route, _) = self.of_sisters.iter().find(|(_, known)| field.means(known))?;
@@ -201,8 +220,14 @@ impl Unknown {
                 continue;
             }
 
-            let inner = value.as_object().into_iter().flat_map(Map::keys);
-            self.inner.extend(inner.map(|name| Field::new(&below, name)));
+            let is_label =
+                |name: &str, value: &Value| value.is_string() && USUAL_LABELS.contains(&name);
+            let inner = value
+                .as_object()
+                .into_iter()
+                .flatten()
+                .filter(|(name, value)| !is_label(name, value));
+            self.inner.extend(inner.map(|(name, _)| Field::new(&below, name)));
             self.fields.push(field);
         }
     }

@@ -42,6 +42,33 @@ pub(crate) fn find(cluster: &Cluster, id: &str) -> Result<(String, JobRecord), F
     cluster.replica.read(|state| locate(state, id).map(|(id, job)| (id.clone(), job.clone())))
 }
 
+/// Finds the job of a request, which may have an id. Fails if an earlier job of the same name has had that id, because the request
+/// may then be a repetition, or be meant for this job.
+pub(super) fn find_for_request(
+    cluster: &Cluster,
+    name: &str,
+    kind: HistoryKind,
+    request: Option<&str>,
+) -> Result<(String, JobRecord), Failure> {
+    let (id, record) = find(cluster, name)?;
+    let is_new = |request: &&str| record.find_request(kind, request).is_none();
+    let Some(request) = request.filter(|_| !id.starts_with(name)).filter(is_new) else {
+        return Ok((id, record));
+    };
+
+    let earlier = cluster.replica.read(|state| {
+        let mut namesakes = state.jobs.iter().filter(|(_, job)| job.spec.name == record.spec.name);
+        namesakes.find_map(|(id, job)| job.find_request(kind, request).map(|_| id.clone()))
+    });
+    match earlier {
+        None => Ok((id, record)),
+        Some(earlier) => Err(Failure::Conflict(format!(
+            "could not take the request: job {earlier} has had one with the id {request}, and '{name}' now means job {id}; name \
+             the job by its id, or choose a new id"
+        ))),
+    }
+}
+
 type Job<'a> = (&'a String, &'a JobRecord);
 
 /// Returns a job by its id, or by the first characters of it or its name if no other job has them.
@@ -106,7 +133,7 @@ pub(crate) async fn give_order(
     caller: Option<&Caller>,
 ) -> Result<String, Failure> {
     resolve_folder(&mut action)?;
-    let (job, record) = find(cluster, job)?;
+    let (job, record) = find_for_request(cluster, job, HistoryKind::Checkpoint, id.as_deref())?;
     let id = id.unwrap_or_else(random_id);
     let request = caller.map(|caller| describe(&action, caller, &id));
     match record.orders.iter().find(|known| known.order.id == id) {
@@ -165,4 +192,37 @@ fn resolve_folder(action: &mut OrderAction) -> Result<(), Failure> {
         };
     }
     Ok(())
+}
+
+/// Takes a checkpoint, so that no work is repeated after the restart.
+pub(super) async fn take_checkpoint(orders: &Orders, id: &str) -> Result<(), Failure> {
+    let order = give_order(orders, id, None, OrderAction::Checkpoint, None).await?;
+    let taken = wait_for(&orders.cluster, id, |record| {
+        let asked = record.orders.iter().find(|known| known.order.id == order);
+        let ended = record.end.as_ref().map(|_| Err("the job has ended".to_owned()));
+        asked.and_then(|known| known.answer.clone()).or(ended)
+    })
+    .await?;
+
+    taken.map(drop).map_err(|reason| {
+        Failure::Invalid(format!("the job can't be restarted without a checkpoint: {reason}"))
+    })
+}
+
+/// Calls `result` with a job after each change of the cluster state, until it returns a value.
+pub(super) async fn wait_for<T>(
+    cluster: &Cluster,
+    id: &str,
+    result: impl Fn(&JobRecord) -> Option<T>,
+) -> Result<T, Failure> {
+    let mut changes = cluster.replica.changes();
+    loop {
+        changes.borrow_and_update();
+        if let Some(result) = result(&find(cluster, id)?.1) {
+            return Ok(result);
+        }
+        changes.changed().await.map_err(|_| {
+            Failure::Invalid("could not change the job: this JobManager is stopping".to_owned())
+        })?;
+    }
 }

@@ -2,7 +2,7 @@
 //! program like any other.
 
 use super::logs::Logs;
-use super::orders::{Orders, check_id, find};
+use super::orders::{Orders, check_id, find_for_request};
 use super::plans::{fit_to_plan, keep_size, run_for_plan};
 use super::requests::request_with_id;
 use super::scripts::{may_start_sql, script_refused};
@@ -218,8 +218,9 @@ async fn find_sql_job(
     cluster: &Cluster,
     programs: &ProgramStore,
     job: &str,
+    handover: &str,
 ) -> Result<(String, JobSpec), Failure> {
-    let (id, record) = find(cluster, job)?;
+    let (id, record) = find_for_request(cluster, job, HistoryKind::Upgrade, Some(handover))?;
     fetch_if_missing(cluster, programs, &record.spec.artifact).await;
 
     if matches!(programs.runs_sql(&record.spec.artifact).await, Ok(false)) {
@@ -244,8 +245,9 @@ async fn run(
     }
     request.check()?;
 
+    let id = request.id.clone().unwrap_or_else(random_id).to_lowercase();
     let (upgraded_id, upgraded) = match &request.job {
-        Some(job) => find_sql_job(&cluster, &programs, job).await?,
+        Some(job) => find_sql_job(&cluster, &programs, job, &id).await?,
         None => Default::default(),
     };
     let mut spec = request.spec(sql_program(&cluster, &programs).await?, &upgraded);
@@ -262,7 +264,6 @@ async fn run(
     }
     fit_to_plan(&mut spec, &plan);
 
-    let id = request.id.clone().unwrap_or_else(random_id).to_lowercase();
     let (job, handover) = match request.action {
         Action::Check => (None, None),
         Action::Submit => {

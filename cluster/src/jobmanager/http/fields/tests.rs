@@ -1,3 +1,5 @@
+//! Slips in the requests of each route, and the fields that clients add.
+
 use super::*;
 use crate::jobmanager::routes::{flink, ours};
 use serde_json::json;
@@ -25,7 +27,10 @@ fn a_slip_is_refused_with_the_field_that_was_meant() {
         ("orders", "", json!({ "savepoint": { "cancel-job": true } }), "/jobs/{id}/savepoints"),
         ("parallelism", "in_place=true", json!(2), "'?in-place'?"),
         ("submit", "", json!({ "artifact": "a", "savepointPath": "/a" }), "/jars/{id}/run"),
-        ("submit", "dry-run=true", spec.clone(), "this route has arguments, artifact"),
+        ("submit", "in-place=true", spec.clone(), "this route has arguments, artifact"),
+        ("orders", "dry_run=true", json!("cancel"), "without carrying it out"),
+        ("tokens/{name}", "check=true", Value::Null, "without carrying it out"),
+        ("orders", "", json!({ "stop": { "savepoint_dir": "/a" } }), "'stop.folder'?"),
         ("resume", "", json!({ "id": "a" }), "'?id'?"),
         ("fail-back", "allow-repeats=true", Value::Null, "this route has none"),
     ] {
@@ -38,6 +43,9 @@ fn a_slip_is_refused_with_the_field_that_was_meant() {
 fn other_fields_are_reported_and_the_keys_of_maps_are_free() {
     let submission = json!({ "artifact": "a", "parallelism": { "0": 2 }, "owner\n": "ann" });
     assert_eq!(check("submit", "_=17", &submission).unwrap(), ["?_", "owner\\n"]);
+
+    let labelled = json!({ "artifact": "a", "labels": { "name": "x", "environment": "test" } });
+    assert_eq!(check("submit", "", &labelled).unwrap(), ["labels"]);
 
     let script = json!({ "script": "", "action": "check", "variables": { "FOLDER": "/a" } });
     assert_eq!(check("sql", "", &script), Ok(Vec::new()));
