@@ -247,7 +247,6 @@ impl JobRecord {
         // The failures of the previous program must neither delay nor end the new one.
         self.quick_losses = 0;
         self.crashes.count = 0;
-        self.forget_restarts_in_a_row();
 
         current.run = self.next_run();
         current.step = HandoverStep::Switched(checkpoint);

@@ -303,6 +303,7 @@ impl JobRecord {
         let id = entry.id.as_deref().unwrap_or_default();
         let has_run = || self.times.contains_key(&JobStatus::Running.to_string());
         let answer = || self.orders.iter().find(|known| known.order.id == id)?.answer.clone();
+        let savepoint = || Some(answer()?.map(|location| self.savepoint_at(&location).location));
 
         let result = match entry.kind {
             HistoryKind::Submission if has_run() => Some(Ok(String::new())),
@@ -311,9 +312,10 @@ impl JobRecord {
             HistoryKind::Cancellation => {
                 (self.status == JobStatus::Canceled).then(|| Ok(String::new()))
             }
-            HistoryKind::Stop => answer().or_else(|| self.unanswered_stop().map(Ok)),
+            HistoryKind::Savepoint => savepoint(),
+            HistoryKind::Stop => savepoint().or_else(|| self.unanswered_stop().map(Ok)),
             HistoryKind::Move => self.result_of_move(&entry.detail),
-            kind if kind.is_order() => answer(),
+            HistoryKind::Checkpoint => answer(),
             _ => match self.handovers.status(id) {
                 Some(HandoverStatus::Done(text)) => Some(Ok(text)),
                 Some(HandoverStatus::Failed(reason)) => Some(Err(reason)),

@@ -268,7 +268,7 @@ impl JobRecord {
         }
     }
 
-    pub(super) fn forget_restarts_in_a_row(&mut self) {
+    fn forget_restarts_in_a_row(&mut self) {
         // Most checkpoints must not copy the history.
         if let Some(history) = self.history.as_mut().filter(|history| history.restarts_in_a_row > 0)
         {

@@ -85,7 +85,7 @@ impl JobRecord {
         }
     }
 
-    fn savepoint_at(&self, location: &str) -> Savepoint {
+    pub(super) fn savepoint_at(&self, location: &str) -> Savepoint {
         let location = absolute(&self.spec, location).to_string_lossy().into_owned();
         Savepoint { location, at: None, bytes: None, is_deleted: false }
     }

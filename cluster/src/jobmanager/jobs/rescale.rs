@@ -3,7 +3,7 @@
 use super::handovers::{self, Way, check_slots_in_place, find_obstacle};
 use super::logs::Logs;
 use super::masters::plan_vertices;
-use super::orders::{Orders, check_id, find, give_order};
+use super::orders::{Orders, check_id, find, find_for_request, take_checkpoint, wait_for};
 use super::requests::{request_of, request_with_id};
 use crate::jobmanager::http::{Answer, Caller, Entry, Failure, routes};
 use crate::jobmanager::relay::Masters;
@@ -15,9 +15,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tidegate_actors::cluster_client::{
-    HandoverOptions, HandoverStatus, JobSpec, OrderAction, Rescaled,
-};
+use tidegate_actors::cluster_client::{HandoverOptions, HandoverStatus, JobSpec, Rescaled};
 use tidegate_actors::journal::JobStatus;
 use tidegate_actors::runner::random_id;
 use tidegate_engine::graph::PlanVertex;
@@ -80,7 +78,8 @@ async fn set_parallelism(
             request_with_id(HistoryKind::Rescale, &caller, handover, &(wanted, in_place));
     }
 
-    let (id, record) = find(&rescaler.cluster, &job)?;
+    let (id, record) =
+        find_for_request(&rescaler.cluster, &job, HistoryKind::Rescale, handover.as_deref())?;
     // A repeated request finds the handover that it has started.
     if rescale.is_repeated(&record)? {
         return Ok(HttpResponse::Ok().json(Rescaled::Handover));
@@ -194,7 +193,7 @@ async fn end_earlier_handover(
         Some(other) if !other.spec.has_program_of(&record.spec) => {
             return Err(Refused::HandingOver.into());
         }
-        Some(_) if record.handovers.can_go_back() => take_checkpoint(rescaler, id).await?,
+        Some(_) if record.handovers.can_go_back() => take_checkpoint(&rescaler.orders, id).await?,
         Some(other) => {
             let reason = "another request has replaced this one".to_owned();
             handovers::change(cluster, id, HandoverChange::Abort(other.run, reason)).await?;
@@ -261,7 +260,7 @@ async fn restart_with(
     // A waiting job resumes from its newest checkpoint. It may wait for slots, and a lower parallelism lets it run.
     let waits = record.status != JobStatus::Running;
     if !waits || !record.spec.checkpoints && record.earlier_attempts + record.attempt > 0 {
-        take_checkpoint(rescaler, &id).await?;
+        take_checkpoint(&rescaler.orders, &id).await?;
     }
 
     tracing::debug!(job = id, run = record.run, slots, "rescaling a job");
@@ -271,7 +270,7 @@ async fn restart_with(
 /// Starts another run of a job from a fresh checkpoint. The scheduler places it anew.
 pub(crate) async fn restart_elsewhere(rescaler: &Rescaler, id: &str) -> Result<(), Failure> {
     let cluster = &rescaler.cluster;
-    take_checkpoint(rescaler, id).await?;
+    take_checkpoint(&rescaler.orders, id).await?;
     let (id, record) = find(cluster, id)?;
 
     let moved = Ok("the job leaves a TaskManager that stops".to_owned());
@@ -279,38 +278,4 @@ pub(crate) async fn restart_elsewhere(rescaler: &Rescaler, id: &str) -> Result<(
     cluster
         .carry_out(vec![id.clone()], request, Command::rescale(&id, record.run, &record.spec))
         .await
-}
-
-/// Takes a checkpoint, so that no work is repeated after the restart.
-async fn take_checkpoint(rescaler: &Rescaler, id: &str) -> Result<(), Failure> {
-    let Rescaler { cluster, orders, .. } = rescaler;
-    let order = give_order(orders, id, None, OrderAction::Checkpoint, None).await?;
-    let taken = wait_for(cluster, id, |record| {
-        let asked = record.orders.iter().find(|known| known.order.id == order);
-        let ended = record.end.as_ref().map(|_| Err("the job has ended".to_owned()));
-        asked.and_then(|known| known.answer.clone()).or(ended)
-    })
-    .await?;
-
-    taken.map(drop).map_err(|reason| {
-        Failure::Invalid(format!("the job can't be restarted without a checkpoint: {reason}"))
-    })
-}
-
-/// Calls `result` with a job after each change of the cluster state, until it returns a value.
-async fn wait_for<T>(
-    cluster: &Cluster,
-    id: &str,
-    result: impl Fn(&JobRecord) -> Option<T>,
-) -> Result<T, Failure> {
-    let mut changes = cluster.replica.changes();
-    loop {
-        changes.borrow_and_update();
-        if let Some(result) = result(&find(cluster, id)?.1) {
-            return Ok(result);
-        }
-        changes.changed().await.map_err(|_| {
-            Failure::Invalid("could not rescale the job: this JobManager is stopping".to_owned())
-        })?;
-    }
 }

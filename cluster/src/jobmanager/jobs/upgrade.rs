@@ -2,7 +2,7 @@
 
 use super::handovers::{Way, check_slots_in_place, find_obstacle, prepare};
 use super::logs::Logs;
-use super::orders::{Orders, check_id, find};
+use super::orders::{Orders, check_id, find, find_for_request, take_checkpoint};
 use super::plans::{fit_to_plan, keep_size, plan_of};
 use super::requests::{describe_program, request_with_id};
 use super::scripts::check_script;
@@ -76,7 +76,7 @@ async fn upgrade(
     let cluster = &orders.cluster;
     let (job, handover) = path.into_inner();
     check_id("handover id", &handover)?;
-    let (id, record) = find(cluster, &job)?;
+    let (id, record) = find_for_request(cluster, &job, HistoryKind::Upgrade, Some(&handover))?;
     check_intent(&body, &ignored).map_err(|reason| refused(&id, &reason))?;
 
     let UpgradeRequest { mut spec, options, .. } = body;
@@ -204,20 +204,22 @@ async fn choose_way(
         && options.trial != Some(true);
     let now = Clock::System.now().0;
 
-    if !can_replace || !record.keeps_restarting(now) {
-        let Some(reason) = find_obstacle(orders, id, record, spec, options).await? else {
-            return Ok(Way::Beside);
-        };
-
-        // The present size must not prevent a rollback for which the earlier size has room.
-        let earlier = record.handovers.previous.as_deref().filter(|_| is_rollback && can_replace);
-        let Some(earlier) = earlier else { return Err(refused(id, &reason)) };
-        if find_obstacle(orders, id, record, earlier, options).await?.is_some() {
-            return Err(refused(id, &reason));
-        }
+    if can_replace && record.keeps_restarting(now) {
+        check_slots_in_place(orders, id, record, spec.slots).await?;
+        return Ok(Way::InPlace);
     }
+    let Some(reason) = find_obstacle(orders, id, record, spec, options).await? else {
+        return Ok(Way::Beside);
+    };
 
+    // The present size must not prevent a rollback for which the earlier size has room.
+    let earlier = record.handovers.previous.as_deref().filter(|_| is_rollback && can_replace);
+    let Some(earlier) = earlier else { return Err(refused(id, &reason)) };
+    if find_obstacle(orders, id, record, earlier, options).await?.is_some() {
+        return Err(refused(id, &reason));
+    }
     check_slots_in_place(orders, id, record, spec.slots).await?;
+    take_checkpoint(orders, id).await?;
     Ok(Way::InPlace)
 }
 

@@ -219,6 +219,8 @@ fn a_program_replaces_one_that_keeps_restarting_and_goes_back_if_it_fails_too() 
     assert_eq!(scene.job().spec.artifact, "old");
     assert!(matches!(scene.job().handover_status("wrong"), Some(HandoverStatus::Failed(_))));
 
+    scene.begin();
+    assert!(scene.job().keeps_restarting(15), "although the old program runs for a moment");
     scene.replace("right");
     scene.begin();
     assert_eq!(scene.job().handovers.resume_at, Some(4));

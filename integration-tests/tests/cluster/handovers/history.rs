@@ -1,7 +1,7 @@
 //! A job's history and savepoints, and the fix for a job that keeps restarting.
 
 use super::{Visits, arguments, assert_has, start_cluster};
-use integration_tests::cluster::signal;
+use integration_tests::cluster::{Cluster, signal};
 use integration_tests::processes::example;
 use integration_tests::until;
 use rustix::process::Signal;
@@ -75,4 +75,19 @@ fn the_history_and_the_savepoints_survive_their_leader() {
     cluster.managers().post::<_, Value>("/savepoint-disposal", &disposal).expect("it is deleted");
     assert_eq!(texts(&cluster.json(["savepoints", &id]), "location"), [first]);
     assert_has(&cluster.run(["resume", &id]), 1, &["which was deleted"]);
+}
+
+#[test]
+fn a_rollback_keeps_a_size_that_has_no_room_beside_the_present_run() {
+    let cluster = Cluster::start(["--jobmanagers", "1", "--taskmanagers", "1", "--slots", "5"]);
+    let job = Visits::submit(&cluster, &["--checkpoint-interval", "1000"]);
+    assert_has(&job.upgrade(&["--trial", "never"], &["--release", "2"]), 0, &["has taken over"]);
+    job.rescale(3);
+    job.flows(2);
+
+    assert_has(&cluster.run(["upgrade", &job.id, "--rollback"]), 0, &["has taken over"]);
+    assert_eq!(cluster.job(&job.id)["slots"], 3);
+    job.flows(1);
+    assert!(job.ends_exactly_once().ends_with(&[2, 1]));
+    assert_has(&job.upgrade(&[], &[]), 1, &["it has ended", "--job-upgrade"]);
 }

@@ -94,6 +94,68 @@ fn a_released_cluster_and_its_job_in_rocksdb_are_upgraded() {
     ]);
 }
 
+/// Takes a job through its life with the command `tidegate` of one version, on the cluster of another.
+fn manage_with(tidegate: &Path, cluster: &Cluster) {
+    let run = |words: &[&str]| {
+        let mut command = Command::new(tidegate);
+        cluster.prepare(command.args(words));
+        let ended = run_command(&mut command);
+        assert_has(&ended, 0, &[]);
+        ended.stdout
+    };
+    let job = submit_released(cluster, &[]);
+    job.flows(1);
+
+    let program = released("examples/visits").display().to_string();
+    let mut upgrade = vec!["upgrade", "--trial", "never", &job.id, &program];
+    upgrade.extend(job.arguments.iter().map(String::as_str).chain(["--release", "2"]));
+    run(&upgrade);
+    job.flows(2);
+    run(&["rescale", &job.id, "3"]);
+    run(&["upgrade", &job.id, "--rollback"]);
+    job.flows(1);
+
+    let savepoint = run(&["savepoint", &job.id]);
+    assert!(run(&["info", &job.id]).contains(savepoint.trim().trim_start_matches("savepoint: ")));
+    assert_eq!(job.ends_exactly_once(), [1, 2, 1]);
+    run(&["resume", &job.id]);
+    run(&["cancel", "current"]);
+}
+
+#[test]
+#[ignore = "`make upgrade-test` builds the released version for it"]
+fn a_released_command_manages_todays_cluster() {
+    let cluster = super::start_cluster();
+    manage_with(&released("tidegate"), &cluster);
+
+    // An older program doesn't know the settings that Flink's clients may always have sent.
+    let form = format!("jarfile=@{}", released("examples/visits").display());
+    let token = fs::read_to_string(cluster.directory().join("token")).expect("it has a token");
+    let mut upload = Command::new("curl");
+    upload.args(["--silent", "--oauth2-bearer", token.trim(), "--form", &form]);
+    let uploaded = run_command(upload.arg(format!("{}/jars/upload", cluster.url(1)))).well();
+    let uploaded: Value = serde_json::from_str(&uploaded).expect("it answers with JSON");
+    let id = uploaded["filename"].as_str().and_then(|name| name.rsplit('/').next());
+    let request = json!({
+        "programArgsList": arguments(&cluster, &[]),
+        "flinkConfiguration": { "state.backend.rocksdb.block.cache-size": "1 gb" },
+    });
+    let path = format!("/jars/{}/plan", id.expect("the program has an id"));
+    cluster.managers().post::<_, Value>(&path, &request).expect("it has a plan");
+}
+
+#[test]
+#[ignore = "`make upgrade-test` builds the released version for it"]
+fn a_released_cluster_obeys_todays_command() {
+    let cluster = Cluster::start_program(
+        &released("tidegate"),
+        None,
+        ["--taskmanagers", "2", "--slots", "4"],
+    );
+    manage_with(&command(), &cluster);
+    assert_has(&cluster.run(["history", "visits"]), 1, &["from before version 0.2"]);
+}
+
 /// Returns what a JobManager says about the jobs and the tokens in its record.
 fn describe(get: impl Fn(&str) -> Value) -> Value {
     let jobs = get("/tidegate/v1/jobs");

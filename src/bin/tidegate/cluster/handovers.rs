@@ -49,6 +49,13 @@ pub(crate) fn upgrade(arguments: &UpgradeArgs) -> Outcome {
     let managers = arguments.job.cluster.managers()?;
     let job = JobSummary::fetch(&managers, &arguments.job.job)?;
 
+    if job.ended.is_some() {
+        return Err(failed(format_args!(
+            "could not upgrade job {}: it has ended; `tidegate run PROGRAM ARGS --job-upgrade '{}'` resumes it with a new program",
+            job.id, job.name
+        )));
+    }
+
     let options = HandoverOptions {
         check: arguments.check,
         trial: arguments.trial.as_ref().map(|when| when == "always"),
