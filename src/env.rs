@@ -227,7 +227,7 @@ impl StreamEnv {
     /// let env = StreamEnv::with_parallelism(1);
     /// env.limit_dead_letters(1);
     /// env.source("readings", FileSource::json_lines::<f64>(&path).on_error(OnError::Skip)).sink("nothing", BlackHole);
-    /// assert!(env.execute("readings").is_err_and(|error| error.to_string().contains("2 instead of 1")));
+    /// assert!(env.execute("readings").is_err_and(|error| error.to_string().contains("too many records: 2")));
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn limit_dead_letters(&self, most: u64) {

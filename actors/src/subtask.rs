@@ -2,8 +2,8 @@
 
 pub mod addresses;
 mod checkpoints;
-#[cfg(feature = "failpoints")]
 pub(crate) mod dead_letter_limit;
+#[cfg(feature = "failpoints")]
 mod hold;
 pub mod memory;
 mod outbox;

@@ -328,7 +328,8 @@ impl Table {
 
     /// Returns a text that stays the same if only the table's name in the script changes. It shows no variable of a path.
     pub fn fingerprint(&self) -> String {
-        Checksum::of(self.remote_name.as_ref().unwrap_or(&self.name).as_bytes()).to_string()
+        let place = self.remote_name.as_ref().unwrap_or(&self.name);
+        Checksum::of(place.trim_end_matches('/').as_bytes()).to_string()
     }
 
     /// Also returns `true` for another declaration of what seems to be the same topic or table.

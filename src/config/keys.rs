@@ -58,8 +58,8 @@ const GENERAL: &[Key] = &[
     key(
         "pipeline.max-dead-letters",
         "",
-        Kind::Number,
-        "Records that a job may reject since its latest start; at the next one, it fails and doesn't restart. If empty, there is no limit",
+        Kind::Text,
+        "Number of records that a job may reject since its latest start; at the next one, it fails and doesn't restart. If empty, there is no limit",
     ),
     key(
         "execution.buffer-timeout.interval",

@@ -27,6 +27,7 @@ pub(super) fn check_limits(name: &str, value: &str) -> Result<(), String> {
         rocksdb::WRITE_BUFFER | rocksdb::BLOCK | rocksdb::CACHE => {
             (rocksdb::size(value).is_some(), "a size such as 64 MB")
         }
+        "pipeline.max-dead-letters" => (value.parse::<u32>().is_ok(), "a whole number from 0 on"),
         rocksdb::FILTER => (is_within(0.0..=f64::MAX), "a number from 0 to 64"),
         "rest.allowed-origins" => (
             value.split(',').all(is_origin),

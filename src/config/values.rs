@@ -105,10 +105,10 @@ pub fn bytes(text: &str) -> Option<u64> {
     let (number, unit) = text.split_at(text.find(char::is_alphabetic)?);
     let shift = match unit.to_lowercase().as_str() {
         "b" | "byte" | "bytes" => 0,
-        "k" | "kb" | "ki" | "kib" => 10,
-        "m" | "mb" | "mi" | "mib" => 20,
-        "g" | "gb" | "gi" | "gib" => 30,
-        "t" | "tb" | "ti" | "tib" => 40,
+        "k" | "kb" | "ki" | "kib" | "kibibytes" => 10,
+        "m" | "mb" | "mi" | "mib" | "mebibytes" => 20,
+        "g" | "gb" | "gi" | "gib" | "gibibytes" => 30,
+        "t" | "tb" | "ti" | "tib" | "tebibytes" => 40,
         _ => return None,
     };
     let bytes = number.trim().parse::<f64>().ok()? * (1_u64 << shift) as f64;

@@ -9,7 +9,7 @@ use tidegate_engine::graph::OperatorId;
 use tidegate_engine::job::Job;
 use tidegate_engine::observe::JobStats;
 
-const EXCESS: &str = "it has rejected more records than pipeline.max-dead-letters allows";
+const EXCESS: &str = "it has rejected too many records";
 
 /// Fails if the job has a limit, and this attempt has more dead letters than that.
 pub(crate) fn check(job: &Job, stats: &JobStats) -> Result {
@@ -37,8 +37,10 @@ pub(crate) fn check(job: &Job, stats: &JobStats) -> Result {
     });
     let example = example.unwrap_or_default();
     let advice = "correct the input or the job, or raise that setting";
-    Err(Error::user(format_args!("{EXCESS}: {count} instead of {limit}{example}; {advice}"))
-        .without_record())
+    Err(Error::user(format_args!(
+        "{EXCESS}: {count}{example}, and pipeline.max-dead-letters is {limit}; {advice}"
+    ))
+    .without_record())
 }
 
 /// Returns `true` for the error of [`check`]. A restart would begin the count anew, and so lift the limit.

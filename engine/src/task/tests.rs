@@ -1,3 +1,5 @@
+//! The length of a source's slices.
+
 use super::*;
 use crate::channel::AnyBatch;
 use crate::checkpoint::ParticipantSettings;
