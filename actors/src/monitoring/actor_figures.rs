@@ -206,7 +206,6 @@ mod tests {
         graph.finish("shared", settings).expect("a sound graph")
     }
 
-    /// H12.
     #[test]
     fn vertices_that_share_an_actor_divide_its_time() {
         let subtasks = (0..8).map(|index| {

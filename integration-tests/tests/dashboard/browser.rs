@@ -120,36 +120,36 @@ impl Page {
 
     /// Waits until the page has a text at least this often, and returns all of its text.
     pub async fn shows_times(&self, wanted: &str, times: usize) -> String {
-        let began = Instant::now();
-        loop {
-            let text = self.text().await;
-            if text.matches(wanted).count() >= times {
-                return text;
-            }
-            assert!(began.elapsed() < PATIENCE, "no '{wanted}' in:\n{text}");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        let read =
+            async || Some(self.text().await).filter(|text| text.matches(wanted).count() >= times);
+        self.wait_for(&format!("no '{wanted}'"), read).await
     }
 
     /// Waits until an expression is true.
     pub async fn until(&self, expression: &str) {
-        let began = Instant::now();
-        while self.run(&format!("return Boolean({expression})")).await != true {
-            assert!(began.elapsed() < PATIENCE, "not {expression} in:\n{}", self.text().await);
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        let script = format!("return Boolean({expression})");
+        let check = async || (self.run(&script).await == true).then_some(());
+        self.wait_for(&format!("not {expression}"), check).await;
     }
 
     /// Clicks the button or link that has this text, as soon as there is one.
     pub async fn press(&self, text: &str) {
-        let began = Instant::now();
-        loop {
+        let click = async || {
             let is_marked = self.0.execute(MARK_BY_TEXT, vec![text.into()]).await;
             let is_marked = is_marked.expect("the page runs scripts") == true;
-            if is_marked && self.try_click("[data-wanted]").await {
-                return;
+            (is_marked && self.try_click("[data-wanted]").await).then_some(())
+        };
+        self.wait_for(&format!("no button '{text}'"), click).await;
+    }
+
+    /// Repeats an attempt until it has a result. After too long, it fails with the complaint and the text of the page.
+    async fn wait_for<T>(&self, complaint: &str, attempt: impl AsyncFn() -> Option<T>) -> T {
+        let began = Instant::now();
+        loop {
+            if let Some(found) = attempt().await {
+                return found;
             }
-            assert!(began.elapsed() < PATIENCE, "no button '{text}' in:\n{}", self.text().await);
+            assert!(began.elapsed() < PATIENCE, "{complaint} in:\n{}", self.text().await);
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }

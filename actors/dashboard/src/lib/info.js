@@ -52,3 +52,14 @@ export function scriptOf(info) {
   if (info?.runs_sql === false) return undefined;
   return info?.arguments?.find((argument) => /\b(insert\s+(into|overwrite)|create\s+table)\b/i.test(argument));
 }
+
+/** The time by which the clocks of two machines may differ. */
+export const CLOCK_SKEW = 2000;
+
+/**
+ * Returns `true` for a change after which a job runs another program or script.
+ * @param {import('./types.js').Change} change
+ */
+export function replacesProgram({ kind, status }) {
+  return (kind === 'upgrade' || kind === 'rollback') && status === 'done';
+}

@@ -51,6 +51,17 @@ export class Preview {
 }
 
 /**
+ * Plans a script without running it, and fails with its first mistake.
+ * @param {Request} request
+ * @param {AbortSignal} signal
+ */
+export function checkScript(request, signal) {
+  const planned = new Preview();
+  signal.addEventListener('abort', () => planned.stop());
+  return planned.run({ ...request, rows: 0 });
+}
+
+/**
  * Returns the rows that remain after all updates and deletions. An update keeps the place of its row.
  * @param {Row[]} rows
  */

@@ -20,6 +20,15 @@ export function variablesIn(script) {
   return [...new Set(Array.from(script.matchAll(/\$\{(\w+)\}/g), ([, name]) => name))];
 }
 
+/**
+ * Returns the values of those of some variables that have one.
+ * @param {string[]} names
+ * @param {Record<string, string>} values
+ */
+export function filledIn(names, values) {
+  return Object.fromEntries(names.flatMap((name) => (values[name] ? [[name, values[name]]] : [])));
+}
+
 /** The fields that each new job has. */
 export const JOB_FIELDS = { name: '', parallelism: '', checkpoints: '', interval: '10', folder: '', options: '', showsRecords: false };
 

@@ -7,9 +7,9 @@
   import { once } from '../lib/once.js';
   import { resultOf } from '../lib/orders.js';
   import { recall, remember } from '../lib/preferences.svelte.js';
-  import { Preview } from '../lib/preview.svelte.js';
+  import { Preview, checkScript } from '../lib/preview.svelte.js';
   import { to } from '../lib/route.svelte.js';
-  import { variablesIn } from '../lib/submission.js';
+  import { filledIn, variablesIn } from '../lib/submission.js';
   import Difference from '../parts/Difference.svelte';
   import Sentence from '../parts/Sentence.svelte';
   import PreviewRows from './PreviewRows.svelte';
@@ -35,7 +35,7 @@
 
   const isChanged = $derived(draft.script.trim() !== present.trim());
   const newVariables = $derived(variablesIn(draft.script).filter((name) => !info.environment?.includes(name)));
-  const variables = $derived(Object.fromEntries(newVariables.flatMap((name) => (values[name] ? [[name, values[name]]] : []))));
+  const variables = $derived(filledIn(newVariables, values));
   const ofScript = $derived({ script: draft.script.trimEnd(), variables, job });
   const request = $derived({ action: 'upgrade', ...ofScript, allow_non_restored_state: dropsState });
   const current = $derived(verdict?.of === JSON.stringify(request) ? verdict : null);
@@ -45,13 +45,6 @@
     isOpen = false;
     preview?.stop();
   });
-
-  /** @param {AbortSignal} signal */
-  function findMistake(signal) {
-    const planned = new Preview();
-    signal.addEventListener('abort', () => planned.stop());
-    return planned.run({ ...ofScript, rows: 0 });
-  }
 
   /** @param {() => Promise<unknown>} work */
   async function act(work) {
@@ -94,7 +87,7 @@
 
 <div class="pair" style:--editor={preview ? null : 'max(240px, var(--room) - 80px)'}>
   <section class="panel" aria-label="Script">
-    <SqlEditor bind:this={editor} bind:script={draft.script} check={findMistake} run={showRows} inputs={JSON.stringify(ofScript)} />
+    <SqlEditor bind:this={editor} bind:script={draft.script} check={(signal) => checkScript(ofScript, signal)} run={showRows} inputs={JSON.stringify(ofScript)} />
     {#if draft.script.includes('******')}<p class="warning">The stars stand for text that is hidden as a secret. Write a variable such as <code>{'${PASSWORD}'}</code> in their place.</p>{/if}
     <Variables names={newVariables} bind:values />
     <div class="tools">

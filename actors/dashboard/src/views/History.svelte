@@ -1,6 +1,7 @@
 <script>
   // Each change of the job, the latest first: when, by whom, and with what result.
   import { moment } from '../lib/format.js';
+  import { CLOCK_SKEW, replacesProgram } from '../lib/info.js';
   import { live, ofJob } from '../lib/live.svelte.js';
   import { Polled } from '../lib/polled.svelte.js';
   import { to } from '../lib/route.svelte.js';
@@ -11,14 +12,10 @@
 
   const PAGE = 50;
   const INTERVAL = 10_000;
-  /** The time by which the clocks of two machines may differ. */
-  const SKEW = 2000;
   const KINDS = { running: null, done: 'good', failed: 'bad' };
 
   const changes = $derived(live.info?.changes ?? []);
   const { page, pages, items } = $derived(paged(changes.toReversed(), PAGE));
-  /** @param {import('../lib/types.js').Change} change */
-  const replacesProgram = ({ kind, status }) => (kind === 'upgrade' || kind === 'rollback') && status === 'done';
   const upgrades = $derived(changes.filter(replacesProgram));
   /** @type {Polled<{ at: number, script: string }[]>} */
   const scripts = new Polled(() => (upgrades.length ? ofJob('series/scripts') : null), () => (live.file ? 0 : INTERVAL));
@@ -30,7 +27,7 @@
   function versionsOf(upgrade) {
     const until = upgrades.find(({ at }) => at > upgrade.at)?.at ?? Infinity;
     const all = scripts.answer ?? [];
-    const index = all.findLastIndex(({ at }) => at > upgrade.at - SKEW && at < until - SKEW);
+    const index = all.findLastIndex(({ at }) => at > upgrade.at - CLOCK_SKEW && at < until - CLOCK_SKEW);
     return index > 0 ? { before: all[index - 1].script, after: all[index].script } : null;
   }
 </script>

@@ -2,7 +2,7 @@
   // Returns a job to the program or the script from before its latest upgrade.
   import { send } from '../lib/api.js';
   import { moment } from '../lib/format.js';
-  import { scriptOf } from '../lib/info.js';
+  import { CLOCK_SKEW, replacesProgram, scriptOf } from '../lib/info.js';
   import { refreshInfo } from '../lib/live.svelte.js';
   import { once } from '../lib/once.js';
   import { Polled } from '../lib/polled.svelte.js';
@@ -13,7 +13,7 @@
   let { info, close } = $props();
 
   const { id, name } = $derived(info.summary);
-  const undone = $derived(info.changes.findLast(({ kind, status }) => (kind === 'upgrade' || kind === 'rollback') && status === 'done'));
+  const undone = $derived(info.changes.findLast(replacesProgram));
   /** @type {Polled<{ at: number, script: string }[]>} */
   const scripts = new Polled(() => (scriptOf(info) ? `jobs/${id}/series/scripts` : null));
   const [previous, present] = $derived(scripts.answer?.slice(-2) ?? []);
@@ -26,5 +26,5 @@
     The program from before the {undone ? `${undone.kind} of ${moment(undone.at)}` : 'latest upgrade'} takes over. The job keeps its present state
     and size, and what it has written stays.
   </p>
-  {#if present && undone && present.at > undone.at - 2000}<Difference before={present.script} after={previous.script} />{/if}
+  {#if present && undone && present.at > undone.at - CLOCK_SKEW}<Difference before={present.script} after={previous.script} />{/if}
 </Dialog>

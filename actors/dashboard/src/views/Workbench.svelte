@@ -7,10 +7,10 @@
   import { scriptOf } from '../lib/info.js';
   import { Polled } from '../lib/polled.svelte.js';
   import { recall, remember } from '../lib/preferences.svelte.js';
-  import { Preview } from '../lib/preview.svelte.js';
+  import { Preview, checkScript } from '../lib/preview.svelte.js';
   import { route, select, to } from '../lib/route.svelte.js';
   import { Start } from '../lib/start.svelte.js';
-  import { EXAMPLE, JOB_FIELDS, argumentsOf, variablesIn, writes } from '../lib/submission.js';
+  import { EXAMPLE, JOB_FIELDS, argumentsOf, filledIn, variablesIn, writes } from '../lib/submission.js';
   import Sentence from '../parts/Sentence.svelte';
   import JobFields from './JobFields.svelte';
   import NeedsRole from './NeedsRole.svelte';
@@ -35,8 +35,9 @@
   let results;
 
   const isAllowed = $derived(session.caller.may_run_sql);
+  const isIdle = $derived(!action.isBusy && draft.script.trim() !== '');
   const isJob = $derived(writes(draft.script));
-  const variables = $derived(Object.fromEntries(variablesIn(draft.script).flatMap((name) => (values[name] ? [[name, values[name]]] : []))));
+  const variables = $derived(filledIn(variablesIn(draft.script), values));
   const ofScript = $derived({ script: draft.script, variables, folder: draft.folder || null });
 
   $effect(() => remember('draft', $state.snapshot(draft)));
@@ -72,10 +73,7 @@
 
   /** @param {AbortSignal} signal */
   function findMistake(signal) {
-    if (isJob) return checkJob(signal);
-    const planned = new Preview();
-    signal.addEventListener('abort', () => planned.stop());
-    return planned.run({ ...ofScript, rows: 0 });
+    return isJob ? checkJob(signal) : checkScript(ofScript, signal);
   }
 
   /** @param {() => Promise<unknown>} work */
@@ -118,20 +116,17 @@
 <form hidden={!isAllowed} onsubmit={submit} style:--editor={preview || checked ? '232px' : null}>
   <section class="panel" aria-label="Script">
     <SqlEditor bind:this={editor} bind:script={draft.script} check={isAllowed ? findMistake : undefined} run={showRows} inputs={JSON.stringify([draft, values])} />
-    {#if isAllowed}
-      {const isIdle = $derived(!action.isBusy && draft.script.trim() !== '')}
-      <div class="head">
-        <div class="tools">
-          <button type="button" disabled={!isIdle} onclick={showRows} title="Shows the first rows of the last query, and writes nothing">Preview</button>
-          <button type="button" disabled={!isIdle || !isJob} onclick={() => act(async () => (checked = await checkJob()))} title="Draws the graph of the job">Check</button>
-          {#if !draft.script.trim()}<button type="button" class="plain" onclick={() => (draft.script = EXAMPLE)}>Insert an example</button>{/if}
-        </div>
-        <div class="tools">
-          {#if draft.script.trim() && !isJob}<small>A job needs an INSERT INTO.</small>{/if}
-          <button class="main" disabled={!isIdle || !isJob}>{action.isBusy ? 'Working…' : 'Submit'}</button>
-        </div>
+    <div class="head">
+      <div class="tools">
+        <button type="button" disabled={!isIdle} onclick={showRows} title="Shows the first rows of the last query, and writes nothing">Preview</button>
+        <button type="button" disabled={!isIdle || !isJob} onclick={() => act(async () => (checked = await checkJob()))} title="Draws the graph of the job">Check</button>
+        {#if !draft.script.trim()}<button type="button" class="plain" onclick={() => (draft.script = EXAMPLE)}>Insert an example</button>{/if}
       </div>
-    {/if}
+      <div class="tools">
+        {#if draft.script.trim() && !isJob}<small>A job needs an INSERT INTO.</small>{/if}
+        <button class="main" disabled={!isIdle || !isJob}>{action.isBusy ? 'Working…' : 'Submit'}</button>
+      </div>
+    </div>
   </section>
 
   <section class="panel" aria-label="Settings">

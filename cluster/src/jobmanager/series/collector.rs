@@ -31,7 +31,7 @@ pub(crate) struct Collector {
 #[derive(Clone, Copy)]
 struct Visit {
     at: Instant,
-    /// The run whose master has last answered, and the start of its newest chunk.
+    /// The run whose master has last answered, and the second from which on it is asked next.
     cursor: Option<(u64, i64)>,
 }
 
@@ -92,7 +92,8 @@ impl Collector {
     /// Returns the pace that the masters of a job have reported since a visit, by step and start. Programs of earlier versions
     /// have nothing else.
     async fn of_heartbeats(&self, job: &str, last: Option<Visit>) -> BTreeMap<(u32, i64), Chunk> {
-        let age = last.map_or(FINE.seconds, |last| last.at.elapsed().as_secs() as i64 + 2);
+        let age =
+            last.map_or(FINE.seconds, |last| last.at.elapsed().as_secs() as i64 + OVERLAP_SECONDS);
         let timeline = self.scheduler.ask(GetTimeline(job.to_owned())).await.unwrap_or_default();
 
         let mut chunks = BTreeMap::new();
