@@ -61,7 +61,7 @@ pub use dashboard::Dashboard;
 pub use dead_letters::{DeadLetterReport, FolderLetters, OperatorLetters, Retried};
 pub use guard::{ForeignPage, has_token, header_text};
 pub use head::end_stream_of_head;
-pub use json::json_config;
+pub use json::{json_config, query_config};
 pub use operator_states::OperatorState;
 pub use page::{is_page, routes as page_routes};
 pub use records::OperatorRecords;

@@ -230,6 +230,7 @@ fn serve_api(parts: Parts, listener: TcpListener) -> Result<Server, JobManagerEr
             .configure(|config| parts.clone().configure(config))
             .app_data(web::PayloadConfig::new(MAX_REQUEST_BYTES))
             .app_data(tidegate_actors::http::json_config().limit(MAX_REQUEST_BYTES))
+            .app_data(tidegate_actors::http::query_config())
             .configure(tidegate_actors::http::page_routes)
             .configure(routes::configure)
     };

@@ -1,7 +1,7 @@
 //! Tells which options are secret. A job and its JobManagers must hide the same ones.
 
 /// Parts of the names of options and settings whose values are secret.
-const SECRET_NAMES: [&str; 16] = [
+const SECRET_NAMES: [&str; 17] = [
     "password",
     "passwd",
     "passphrase",
@@ -18,6 +18,7 @@ const SECRET_NAMES: [&str; 16] = [
     "key-pem",
     "authorization",
     "account-key",
+    "sse-key",
 ];
 
 /// The text that users see instead of a secret.

@@ -46,6 +46,7 @@ pub(super) fn routes(config: &mut web::ServiceConfig) {
         .service(
             web::scope("/tidegate/v1/jobs/{job}")
                 .app_data(super::json_config())
+                .app_data(super::query_config())
                 .route("", get().to(job))
                 .route("/live", get().to(live))
                 .route("/report", get().to(whole_report))

@@ -40,6 +40,10 @@ impl Rejects {
             let error = Error::user(format_args!(
                 "{reason}; to continue without such rows, SET 'table.exec.on-error' = 'dead-letters'"
             ));
+            // A query without a table has no row to show.
+            if position.is_none() && row.is_empty() {
+                return Err(error.without_record());
+            }
             return Err(error.on_record(|| {
                 position
                     .unwrap_or_else(|| format!("the row {row:.200}").replace(char::is_control, " "))
