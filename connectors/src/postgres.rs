@@ -9,6 +9,7 @@ mod columns;
 mod connection;
 mod epoch;
 mod failure;
+mod key_query;
 mod kinds;
 #[cfg(feature = "async")]
 mod lookup;
@@ -35,9 +36,12 @@ mod value;
 pub use changes::PostgresChangeSink;
 #[cfg(feature = "async")]
 pub use lookup::PostgresLookup;
-#[doc(hidden)]
-pub use queries::{KeyQuery, Queries};
 pub use source::{PostgresReader, PostgresSource, PostgresTables};
+#[doc(hidden)]
+pub use {
+    key_query::{KeyQuery, Selection},
+    queries::{IntervalStyle, Queries},
+};
 
 use crate::kit::advice::OWNS_TABLE;
 use crate::kit::lost_checkpoints::{later_checkpoint, no_checkpoint};

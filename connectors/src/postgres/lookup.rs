@@ -1,19 +1,18 @@
 //! Finds the rows of a table or view by some of its columns.
 
 use super::changes::encode_key;
-use super::failure::Failure;
-use super::kinds::{Kinds, TEXT_SETTINGS};
-use super::queries::{KeyQuery, Queries};
+use super::key_query::{KeyQuery, Selection};
+use super::kinds::Kinds;
+use super::queries::{IntervalStyle, Queries};
 use super::row::Columns;
 use super::shape::{Row, RowType, Shape};
-use super::statements::{quote, quote_table};
-use super::table::{Column, DESCRIBE};
-use super::value::Value;
+use super::statements::quote;
+use super::value::{ColumnKind, Value};
 use crate::kit::{Connect, Found, Lookup};
-use postgres::types::Type;
+use postgres::SimpleQueryRow;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::fmt::Display;
+use serde_json::json;
 use std::marker::PhantomData;
 use tidegate_engine::error::{Error, Result};
 
@@ -50,96 +49,92 @@ impl<K, T> PostgresLookup<K, T> {
         self.key = columns.into_iter().map(Into::into).collect();
         self
     }
-
-    fn refuse(&self, reason: impl Display) -> Error {
-        Error::user(format_args!("could not look up rows in '{}': {reason}", self.table))
-    }
-
-    fn query(&self, shape: &Shape, key: &[Column]) -> KeyQuery {
-        let mut parts = Vec::new();
-        let mut equalities = Vec::new();
-        for (index, column) in key.iter().enumerate() {
-            let name = quote(&column.name);
-            parts.push(format!(r#"("$asked".content->>{index})::{} AS {name}"#, column.base_type));
-            equalities.push(format!(r#"{name} = "$key".{name}"#));
-        }
-
-        let columns: Vec<_> =
-            shape.needed_names().map(|name| name.map_or("NULL".to_owned(), quote)).collect();
-        KeyQuery {
-            table: self.table.clone(),
-            // Behind a pooler, other clients share the session.
-            settings: TEXT_SETTINGS.replace("SET ", "SET LOCAL "),
-            key: format!("(SELECT {})", parts.join(", ")),
-            rows: format!(
-                "SELECT {} FROM {} WHERE {}",
-                columns.join(", "),
-                quote_table(&self.table),
-                equalities.join(" AND ")
-            ),
-        }
-    }
 }
 
 impl<K: Serialize, T: DeserializeOwned> PostgresLookup<K, T> {
-    /// Returns all columns of the table, and those of the key.
-    fn describe(&self, client: &mut postgres::Client) -> Result<(Shape, Vec<Column>), Failure> {
-        let columns = client.query_typed(DESCRIBE, &[(&quote_table(&self.table), Type::TEXT)])?;
-        if columns.is_empty() {
-            return Err(self
-                .refuse("the table was not found; check its name and its schema")
-                .into());
-        }
-
-        let mut key = Vec::new();
-        for name in &self.key {
-            let found = columns.iter().find(|column| column.get::<_, &str>("attname") == name);
-            let found = found.ok_or_else(|| {
-                self.refuse(format_args!("it has no column '{name}'; check .by([..])"))
-            })?;
-            key.push(Column::new(name, found.get(1), found.get(2), false));
-        }
+    /// Lets a query return the columns that `T` reads of the table as it is now, and returns their shape.
+    fn select(&self, query: &mut KeyQuery) -> Result<Shape> {
+        let action = format!("read the types of '{}'", self.table);
+        let kinds = query.queries.with_client(&action, Kinds::load)?;
 
         let row_type = RowType::without_key::<T>();
-        let types = columns.iter().map(|column| (column.get("attname"), column.get("atttypid")));
-        let shape = Shape::new(types, &self.key, &row_type, &Kinds::load(client)?)
-            .map_err(Error::internal)?;
-        row_type.check(&shape).map_err(|reason| self.refuse(format_args!("it {reason}")))?;
-        Ok((shape, key))
+        let own = query.columns.iter().filter(|column| !column.is_system);
+        let types = own.map(|column| (column.name.as_str(), column.type_oid));
+        let shape = Shape::new(types, &self.key, &row_type, &kinds).map_err(Error::internal)?;
+        row_type.check(&shape).map_err(|reason| query.refuse(format_args!("it {reason}")))?;
+
+        let value_of = |name: Option<&str>| match name {
+            Some(name) => format!(r#""$row".{}"#, quote(name)),
+            None => "NULL".to_owned(),
+        };
+        let values: Vec<_> = shape.needed_names().map(value_of).collect();
+        query.select(Selection {
+            columns: shape.needed_names().flatten().map(str::to_owned).collect(),
+            values: values.join(", "),
+            result: r#""$found".*"#.to_owned(),
+        })?;
+        Ok(shape)
     }
 
-    /// Returns a key as an array in JSON, with the text of each column.
-    fn encode(&self, key: &K, columns: &[Column]) -> Result<String> {
-        let mut values = Vec::new();
-        let names = Columns { names: &self.key, ..Columns::default() };
-        let is_encoded = encode_key(key, names, &self.key, &mut values).is_ok();
+    /// Returns keys as the query takes them.
+    fn encode_all(&self, keys: &[K], query: &KeyQuery) -> Result<Vec<String>> {
+        let kind_of = |name: &String| Ok(ColumnKind::of(&query.column(name)?.base_type));
+        let kinds: Vec<_> = self.key.iter().map(kind_of).collect::<Result<_>>()?;
 
-        // A tuple for a single column would silently find nothing.
-        let is_misplaced = |(value, column): (&Value, &Column)| {
-            matches!(value, Value::Json(_)) && !takes_lists(column)
-        };
-        if !is_encoded || values.iter().zip(columns).any(is_misplaced) {
-            return Err(self.refuse(format_args!(
+        let encoded: Option<_> = keys.iter().map(|key| self.encode(key, &kinds)).collect();
+        encoded.ok_or_else(|| {
+            query.refuse(format_args!(
                 "the key doesn't fit ({}); use a tuple or a struct with these columns",
                 self.key.join(", ")
-            )));
-        }
+            ))
+        })
+    }
 
-        let texts = values.iter().zip(columns).map(|(value, column)| value.to_text(column.kind));
-        Ok(texts.collect::<serde_json::Value>().to_string())
+    fn encode(&self, key: &K, kinds: &[ColumnKind]) -> Option<String> {
+        let mut values = Vec::new();
+        let names = Columns { names: &self.key, ..Columns::default() };
+        encode_key(key, names, &self.key, &mut values).ok()?;
+
+        let mut parts = Vec::new();
+        for ((name, value), kind) in self.key.iter().zip(&values).zip(kinds) {
+            // A tuple for a single column would silently find nothing.
+            if matches!(value, Value::Json(_)) && !takes_lists(*kind) {
+                return None;
+            }
+            let part = match value.to_text(*kind) {
+                Some(document) if *kind == ColumnKind::Json => document.into_owned(),
+                text => json!(text).to_string(),
+            };
+            parts.push(format!("{}:{part}", json!(name)));
+        }
+        Some(format!("{{{}}}", parts.join(",")))
+    }
+
+    /// Reads a row of the key `key`, which has this index.
+    fn read(&self, row: &SimpleQueryRow, shape: &Shape, index: usize, key: &str) -> Found<T> {
+        let row = Row::Queried(row);
+        match shape.fields_of(row).read(true) {
+            Ok(record) => Found::Row(index, record),
+            Err(misfit) => Found::Invalid {
+                reason: format!(
+                    "{}, for the key {key:.200} in '{}'",
+                    misfit.describe("column"),
+                    self.table
+                ),
+                raw: shape.json_of(row).into(),
+            },
+        }
     }
 }
 
-fn takes_lists(column: &Column) -> bool {
-    ["bytea", "jsonb", "[]"].iter().any(|name| column.base_type.ends_with(name))
+fn takes_lists(kind: ColumnKind) -> bool {
+    matches!(kind, ColumnKind::Bytes | ColumnKind::Json | ColumnKind::Array | ColumnKind::JsonArray)
 }
 
-/// The connection of one subtask, and the columns that the table had when it was made.
+/// The connection of one subtask, and the columns that the table had at its last request.
 pub struct LookupConnection {
-    queries: Queries,
     query: KeyQuery,
     shape: Shape,
-    key: Vec<Column>,
 }
 
 impl<K: Serialize + 'static, T: DeserializeOwned + 'static> Connect for PostgresLookup<K, T> {
@@ -152,16 +147,15 @@ impl<K: Serialize + 'static, T: DeserializeOwned + 'static> Connect for Postgres
 
     fn connect(&self) -> Result<LookupConnection> {
         if self.key.is_empty() {
-            return Err(self.refuse("the columns of the key are unknown; add .by([..])"));
+            return Err(Error::user(format_args!(
+                "could not look up rows in '{}': the columns of the key are unknown; add .by([..])",
+                self.table
+            )));
         }
 
-        let mut queries = Queries::new(&self.url)?;
-        let action = format!("read the columns of '{}'", self.table);
-        let (shape, key) = queries.with_client(&action, |client| self.describe(client))?;
-
-        let query = self.query(&shape, &key);
-        queries.find(&query, &[])?;
-        Ok(LookupConnection { queries, query, shape, key })
+        let mut query = KeyQuery::connect(&self.url, IntervalStyle::Iso, &self.table, &self.key)?;
+        let shape = self.select(&mut query)?;
+        Ok(LookupConnection { query, shape })
     }
 }
 
@@ -174,25 +168,17 @@ where
     type Row = T;
 
     fn find(&self, connection: &mut LookupConnection, keys: &[K]) -> Result<Vec<Found<T>>> {
-        let LookupConnection { queries, query, shape, key: columns } = connection;
-        let keys: Vec<_> =
-            keys.iter().map(|key| self.encode(key, columns)).collect::<Result<_>>()?;
+        let LookupConnection { query, shape } = connection;
+        loop {
+            let keys = self.encode_all(keys, query)?;
+            let Some(rows) = query.find(&keys)? else {
+                *shape = self.select(query)?;
+                continue;
+            };
 
-        let found = queries.find(query, &keys)?.into_iter().map(|(index, row)| {
-            let row = Row::Queried(&row);
-            match shape.fields_of(row).read(true) {
-                Ok(record) => Found::Row(index, record),
-                Err(misfit) => Found::Invalid {
-                    reason: format!(
-                        "{}, for the key {:.200} in '{}'",
-                        misfit.describe("column"),
-                        keys[index],
-                        self.table
-                    ),
-                    raw: shape.json_of(row).into(),
-                },
-            }
-        });
-        Ok(found.collect())
+            let found =
+                rows.iter().map(|(index, row)| self.read(row, shape, *index, &keys[*index]));
+            return Ok(found.collect());
+        }
     }
 }

@@ -1,5 +1,7 @@
 //! Tables of the shared PostgreSQL, which trusts its users. The sink has no policy for bad records.
 
+mod keys;
+
 use crate::{assert_fails, new_rows};
 use integration_tests::{servers, until};
 use postgres::{Client, NoTls};

@@ -71,6 +71,16 @@ pub fn to_standard_instant(local: &Value, zone: LocalZone) -> Value {
     shifted(local, -before.min(after))
 }
 
+/// Returns the local time that the clocks have skipped, and that [`to_instant`] turns into this instant, if there is one.
+pub fn skipped_local(instant: &Value, zone: Zone) -> Option<Value> {
+    const DAY_MILLIS: i64 = 86_400_000;
+
+    let offset_before = zone.offset_at(Timestamp(instant.int().saturating_sub(DAY_MILLIS)));
+    let local = shifted(instant, offset_before);
+    let is_skipped = local != to_local(instant, Some(zone));
+    (is_skipped && to_instant(&local, Some(zone)) == *instant).then_some(local)
+}
+
 fn shifted(time: &Value, millis: i64) -> Value {
     if millis == 0 {
         time.clone()

@@ -211,7 +211,7 @@ impl Planner<'_> {
         for key in &right.keys {
             match ids_in([key]).first().map(|id| id - ids[0]) {
                 Some(column) if column < source.table.columns.len() => {
-                    keys.push((column, zones::strip(&self.type_of(key)?)))
+                    keys.push((column, self.type_of(key)?))
                 }
                 _ => {
                     refuse!(near: "SYSTEM_TIME", "a lookup can't be by the computed column {}; use a stored one", self.name_of(key))

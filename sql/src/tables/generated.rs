@@ -298,7 +298,9 @@ struct Invented {
 impl Invented {
     fn rows_for(&self, key: &Value) -> Result<Arc<[Row]>> {
         let LookupTable { columns, keys, program, .. } = &self.lookup;
-        let Some(stored) = self.lookup.as_stored(key) else { return Ok(Arc::default()) };
+        let Some(stored) = self.lookup.as_stored(key).into_iter().next() else {
+            return Ok(Arc::default());
+        };
 
         let mut row = self.columns.row(key_hash(key), columns)?;
         for ((column, _), value) in keys.iter().zip(stored) {

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use tidegate::prelude::*;
 use tidegate::stream::SinkHandle;
 use tidegate_connectors::kit::lookup::LookupClient;
-use tidegate_connectors::postgres::Queries;
+use tidegate_connectors::postgres::{Queries, Selection};
 
 declare_options! { OPTIONS:
     /// The database, as `jdbc:postgresql://host:5432/database`.
@@ -157,25 +157,37 @@ impl Postgres {
         })
     }
 
-    /// Returns the query for some columns of the rows that meet a condition. Each row is one JSON text.
-    pub fn query(&self, columns: &Fields, condition: &str) -> String {
-        let values =
-            columns.iter().map(|column| match (quoted(column.name()), column.data_type()) {
-                (name, DataType::Binary) => {
-                    format!("replace(encode({name}, 'base64'), chr(10), '') AS {name}")
-                }
-                // Inside the row's JSON, a number or an object would lose digits when it is parsed.
-                (name, DataType::Utf8) => format!(
-                    "CASE WHEN json_typeof(to_json({name})) IN ('string', 'null') THEN to_json({name}) \
-                     ELSE to_json(to_json({name})::text) END AS {name}"
-                ),
-                (name, _) => name,
-            });
-        let values = values.collect::<Vec<_>>().join(", ");
+    /// Returns the query for some columns of the rows in its range. Each row is one JSON text.
+    fn query(&self, columns: &Fields) -> String {
+        let Selection { values, result, .. } = as_json(columns);
         format!(
-            "SELECT to_json(found.*)::text FROM (SELECT {values} FROM {} WHERE {condition}) found",
-            Queries::quote_table(&self.table)
+            r#"SELECT {result} FROM (SELECT {values} FROM {} AS "$row" WHERE {}) AS "$found""#,
+            Queries::quote_table(&self.table),
+            self.range
         )
+    }
+}
+
+/// Selects some columns of each row as one JSON text.
+fn as_json(columns: &Fields) -> Selection {
+    let values = columns.iter().map(|column| {
+        let name = quoted(column.name());
+        let value = format!(r#""$row".{name}"#);
+        match column.data_type() {
+            DataType::Binary => format!("replace(encode({value}, 'base64'), chr(10), '') AS {name}"),
+            // Inside the row's JSON, a number or an object would lose digits when it is parsed.
+            DataType::Utf8 => format!(
+                "CASE WHEN json_typeof(to_json({value})) IN ('string', 'null') THEN to_json({value}) \
+                 ELSE to_json(to_json({value})::text) END AS {name}"
+            ),
+            _ => value,
+        }
+    });
+
+    Selection {
+        columns: columns.iter().map(|column| column.name().clone()).collect(),
+        values: values.collect::<Vec<_>>().join(", "),
+        result: r#"to_json("$found".*)::text"#.to_owned(),
     }
 }
 
@@ -204,7 +216,7 @@ impl TableConnector for Postgres {
             let scan = Scan {
                 url: self.url.clone(),
                 table: self.table.clone(),
-                query: self.query(&columns, &self.range),
+                query: self.query(&columns),
                 timeout: self.outage_timeout,
             };
             return Ok(reading.with(json_layout(&columns), scan));
@@ -263,7 +275,7 @@ pub fn json_layout(columns: &Fields) -> &'static Layout {
     Layout::whole(columns, &Rules { notation: Notation::Json, ..Rules::default() })
 }
 
-pub fn quoted(name: &str) -> String {
+fn quoted(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 

@@ -9,6 +9,9 @@ use tidegate::prelude::*;
 use tidegate_connectors::kit::lookup::LookupClient;
 use tidegate_connectors::kit::{Connect, Found, Lookup};
 
+/// A [`Lookup`] gets no more keys at once, although a key of the join may have two stored ones.
+const MAX_KEYS: usize = 1024;
+
 /// Gives a store the columns of the primary key, and takes the others from its rows.
 pub struct ByKey<L> {
     store: L,
@@ -57,6 +60,19 @@ impl<L: Lookup<Key = TableRow, Row = TableRow>> ByKey<L> {
         let settings = settings.clone().on_error(rules.on_error(&lookup.on_error));
         Ok(Arc::new(LookupClient::new(ByKey { store, lookup, key, rows, key_places }, settings)))
     }
+
+    /// Gives a row the columns of its key, and the index that the key has in the join's request.
+    fn complete(&self, found: Found<TableRow>, keys: &[TableRow], indexes: &[usize]) -> Found<Row> {
+        match found {
+            Found::Row(asked, TableRow { mut values, .. }) => {
+                for (in_key, in_row) in &self.key_places {
+                    values[*in_row] = keys[asked].values[*in_key].clone();
+                }
+                Found::Row(indexes[asked], values)
+            }
+            Found::Invalid { reason, raw } => Found::Invalid { reason, raw },
+        }
+    }
 }
 
 impl<L: Connect> Connect for ByKey<L> {
@@ -77,25 +93,18 @@ impl<L: Lookup<Key = TableRow, Row = TableRow>> Lookup for ByKey<L> {
     type Row = Row;
 
     fn find(&self, connection: &mut L::Connection, keys: &[Value]) -> Result<Vec<Found<Row>>> {
-        let to_stored = |(index, key)| Some((index, self.key.row(self.lookup.as_stored(key)?)));
-        let (indexes, stored): (Vec<_>, Vec<_>) =
-            keys.iter().enumerate().filter_map(to_stored).unzip();
-        if stored.is_empty() {
-            return Ok(Vec::new());
+        let stored = self.lookup.all_as_stored(keys).map(|(index, key)| (index, self.key.row(key)));
+        let (indexes, stored): (Vec<_>, Vec<_>) = stored.unzip();
+
+        let mut found = Vec::new();
+        for (keys, indexes) in stored.chunks(MAX_KEYS).zip(indexes.chunks(MAX_KEYS)) {
+            let answer = self.rows.during(|| self.store.find(connection, keys))?;
+            found.extend(answer.into_iter().map(|found| self.complete(found, keys, indexes)));
         }
 
-        let found = self.rows.during(|| self.store.find(connection, &stored))?;
-        let found = found.into_iter().map(|found| match found {
-            Found::Row(asked, TableRow { mut values, .. }) => {
-                for (in_key, in_row) in &self.key_places {
-                    values[*in_row] = stored[asked].values[*in_key].clone();
-                }
-                Found::Row(indexes[asked], values)
-            }
-            Found::Invalid { reason, raw } => Found::Invalid { reason, raw },
-        });
-
         // The join may compare more columns, and a cast may have rounded the key.
-        Ok(self.lookup.compute(found, |index, key| keys[index].key_columns(key.len()) == key))
+        Ok(self
+            .lookup
+            .compute(found.into_iter(), |index, key| keys[index].key_columns(key.len()) == key))
     }
 }

@@ -1,20 +1,21 @@
 //! Lookups in PostgreSQL, by any columns. The types of the script may differ from those of the database.
 
-use super::{Postgres, json_layout, quoted, scan};
+use super::{Postgres, as_json, json_layout, scan};
 use crate::row::cast::cast;
 use crate::row::layout::Layout;
 use crate::row::{Row, Value, decimal, time};
 use crate::tables::lookup::LookupTable;
-use arrow::datatypes::DataType;
+use arrow::datatypes::{DataType, Fields};
 use tidegate::prelude::*;
 use tidegate_connectors::kit::{Connect, Found, Lookup};
-use tidegate_connectors::postgres::{KeyQuery, Queries};
+use tidegate_connectors::postgres::{IntervalStyle, KeyQuery, Queries};
 
-/// A table with the query that takes its keys, and returns its rows, as JSON.
+/// A table whose keys are sent, and whose rows come back, as JSON.
 pub struct InDatabase {
     lookup: LookupTable,
     url: String,
-    query: KeyQuery,
+    table: String,
+    columns: Fields,
     key: &'static Layout,
     rows: &'static Layout,
 }
@@ -22,26 +23,20 @@ pub struct InDatabase {
 impl InDatabase {
     pub fn new(postgres: &Postgres, lookup: LookupTable) -> Self {
         let key_columns: Vec<usize> = lookup.keys.iter().map(|(column, _)| *column).collect();
-        let key = json_layout(&lookup.table.fields(&key_columns));
-        let equalities: Vec<String> =
-            key.names.iter().map(|name| format!(r#"{0} = "$key".{0}"#, quoted(name))).collect();
-
         let columns = lookup.table.fields(&lookup.columns);
-        let query = KeyQuery {
+        InDatabase {
+            url: postgres.url.clone(),
             table: postgres.table.clone(),
-            settings: String::new(),
-            key: format!(
-                r#"json_populate_record(NULL::{}, "$asked".content)"#,
-                Queries::quote_table(&postgres.table)
-            ),
-            rows: postgres.query(&columns, &equalities.join(" AND ")),
-        };
-        InDatabase { lookup, url: postgres.url.clone(), query, key, rows: json_layout(&columns) }
+            key: json_layout(&lookup.table.fields(&key_columns)),
+            rows: json_layout(&columns),
+            columns,
+            lookup,
+        }
     }
 
-    /// Returns a key as JSON; `None` if no row can have it.
-    fn encode(&self, key: &Value) -> Option<String> {
-        let parts = self.lookup.as_stored(key)?.into_iter().zip(&self.lookup.keys);
+    /// Returns a stored key as JSON; `None` if no row can have it.
+    fn encode(&self, key: Row) -> Option<String> {
+        let parts = key.into_iter().zip(&self.lookup.keys);
         let stored: Row = parts
             .map(|(value, (column, _))| {
                 for_database(value, self.lookup.table.columns[*column].data_type())
@@ -56,16 +51,17 @@ impl InDatabase {
 
 impl Connect for InDatabase {
     const SYSTEM: &'static str = "PostgreSQL";
-    type Connection = Queries;
+    type Connection = KeyQuery;
 
     fn address(&self) -> String {
         Queries::address_of(&self.url)
     }
 
-    fn connect(&self) -> Result<Queries> {
-        let mut queries = Queries::new(&self.url)?;
-        queries.find(&self.query, &[])?;
-        Ok(queries)
+    fn connect(&self) -> Result<KeyQuery> {
+        let key: Vec<_> = self.key.names.iter().map(|name| (*name).to_owned()).collect();
+        let mut query = KeyQuery::connect(&self.url, IntervalStyle::Words, &self.table, &key)?;
+        query.select(as_json(&self.columns))?;
+        Ok(query)
     }
 }
 
@@ -73,14 +69,22 @@ impl Lookup for InDatabase {
     type Key = Value;
     type Row = Row;
 
-    fn find(&self, queries: &mut Queries, keys: &[Value]) -> Result<Vec<Found<Row>>> {
-        let encoded =
-            keys.iter().enumerate().filter_map(|(index, key)| Some((index, self.encode(key)?)));
+    fn find(&self, query: &mut KeyQuery, keys: &[Value]) -> Result<Vec<Found<Row>>> {
+        let stored = self.lookup.all_as_stored(keys);
+        let encoded = stored.filter_map(|(index, key)| Some((index, self.encode(key)?)));
         let (indexes, encoded): (Vec<_>, Vec<_>) = encoded.unzip();
 
-        let found = queries.find(&self.query, &encoded)?.into_iter().map(|(asked, row)| {
+        let rows = loop {
+            let asked: Vec<_> =
+                encoded.iter().map(|key| query.with_documents(key.clone())).collect();
+            if let Some(rows) = query.find(&asked)? {
+                break rows;
+            }
+        };
+
+        let found = rows.into_iter().map(|(asked, row)| {
             let json = row.get(0).unwrap_or_default();
-            match self.rows.during(|| scan::parse(json, &self.query.table)) {
+            match self.rows.during(|| scan::parse(json, &self.table)) {
                 Ok(row) => Found::Row(indexes[asked], row.values),
                 Err(reason) => Found::Invalid { reason, raw: json.into() },
             }

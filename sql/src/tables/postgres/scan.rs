@@ -6,7 +6,7 @@ use tidegate::operator::{Poll, Source, SourceReader};
 use tidegate::prelude::*;
 use tidegate_connectors::format::fields::read_json;
 use tidegate_connectors::kit::reader_thread::{ReaderThread, Received};
-use tidegate_connectors::postgres::Queries;
+use tidegate_connectors::postgres::{IntervalStyle, Queries};
 
 const BUFFERED_ROWS: usize = 4096;
 
@@ -47,11 +47,10 @@ impl Source for Scan {
                 }
 
                 let action = format!("read '{table}'");
-                let mut queries = Queries::new(&url)?;
-                queries.run(&action, "SELECT ''", &[], &mut |_| {
-                    outlet.send(Event::Connected).is_ok()
-                })?;
-                queries.run(&action, &query, &[], &mut |row| {
+                let mut queries = Queries::new(&url, IntervalStyle::Words)?;
+                queries
+                    .run(&action, "SELECT ''", &mut |_| outlet.send(Event::Connected).is_ok())?;
+                queries.run(&action, &query, &mut |row| {
                     outlet.send(Event::Row(row.to_owned())).is_ok()
                 })
             })?;
