@@ -75,7 +75,7 @@ impl ClientErrors {
         let is_permanent = match code {
             // Unlike a password, a token may just have expired, or need a new connection because it names another principal.
             Some(RDKafkaErrorCode::Authentication | RDKafkaErrorCode::SaslAuthenticationFailed) => {
-                state.tokens.is_none()
+                state.tokens.as_ref().inspect(|tokens| tokens.reject()).is_none()
             }
             _ => code == Some(RDKafkaErrorCode::Fatal),
         };

@@ -12,17 +12,21 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
 use std::thread;
 use std::time::{SystemTime, UNIX_EPOCH};
-use tidegate::connectors::kafka::{Oidc, Sasl, Token};
+use tidegate::connectors::kafka::{Oidc, Sasl, Token, TokenProvider};
 use tidegate::engine::checkpoint::RestartStrategy;
 use tidegate::prelude::*;
 
 const PORT: &str = "28092";
 const SASL_ADDRESS: &str = "localhost:28094";
 const TOKEN_SECONDS: f64 = 5.0;
+const HOUR_SECONDS: f64 = 3600.0;
 
 static ISSUED: AtomicU32 = AtomicU32::new(0);
 /// The number of requests that the issuer will fail.
 static FAILURES: AtomicU32 = AtomicU32::new(0);
+/// The numbers of the tokens that it gets wrong: one that brokers reject, and one that ends long before `expires_in`.
+static INVALID: AtomicU32 = AtomicU32::new(0);
+static SHORT_LIVED: AtomicU32 = AtomicU32::new(0);
 static IS_HELD: AtomicBool = AtomicBool::new(false);
 
 /// A broker that takes tokens without a signature, with its address for clients that need none.
@@ -70,11 +74,16 @@ fn issue(mut socket: TcpStream) -> io::Result<()> {
     } else if FAILURES.try_update(SeqCst, SeqCst, |left| left.checked_sub(1)).is_ok() {
         (503, json!({}))
     } else {
-        ISSUED.fetch_add(1, SeqCst);
+        let number = ISSUED.fetch_add(1, SeqCst) + 1;
+        let is_invalid = number == INVALID.load(SeqCst);
+        let life = if is_invalid { HOUR_SECONDS } else { TOKEN_SECONDS };
+        let promised = if number == SHORT_LIVED.load(SeqCst) { HOUR_SECONDS } else { life };
+
         let now = UNIX_EPOCH.elapsed().expect("it is later").as_secs_f64();
-        let parts = [json!({ "alg": "none" }), json!({ "sub": "job", "exp": now + TOKEN_SECONDS })];
+        let user = if is_invalid { "" } else { "job" };
+        let parts = [json!({ "alg": "none" }), json!({ "sub": user, "exp": now + life })];
         let [head, claims] = parts.map(|part| BASE64_URL_SAFE_NO_PAD.encode(part.to_string()));
-        (200, json!({ "access_token": format!("{head}.{claims}."), "expires_in": TOKEN_SECONDS }))
+        (200, json!({ "access_token": format!("{head}.{claims}."), "expires_in": promised }))
     };
     write!(socket, "HTTP/1.0 {status} X\r\n\r\n{answer}")
 }
@@ -139,6 +148,8 @@ fn an_exactly_once_job_outlives_ten_tokens_and_wrong_logins_say_why() {
     let issuer = start_issuer();
     let [input, output] = ["in", "out"].map(|name| Topic::new(&broker.0, name, 1));
     let folder = tempfile::tempdir().unwrap();
+    INVALID.store(2, SeqCst);
+    SHORT_LIVED.store(5, SeqCst);
     let job = start_copy(&issuer, &input, &output, folder.path()).unwrap();
 
     let numbers: Vec<_> = (0..12).map(|number: u32| number.to_string().into_bytes()).collect();
@@ -171,4 +182,26 @@ fn an_exactly_once_job_outlives_ten_tokens_and_wrong_logins_say_why() {
             scope.spawn(move || assert_refused(login, input, words));
         }
     });
+}
+
+#[test]
+fn an_issuer_that_asks_for_a_pause_gets_no_request() {
+    let in_a_minute = jiff::Timestamp::now() + Duration::from_secs(60);
+    for pause in ["60".to_owned(), in_a_minute.strftime("%a, %d %b %Y %H:%M:%S GMT").to_string()] {
+        // The listener ends with its first answer, so a second request would fail in another way.
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let issuer =
+            Oidc::new(format!("http://{}", listener.local_addr().unwrap()), "job", "tulip");
+        thread::spawn(move || {
+            let (mut socket, _) = listener.accept()?;
+            socket.read_exact(&mut [0])?;
+            write!(socket, "HTTP/1.0 429 X\r\nContent-Length: 0\r\nRetry-After: {pause}\r\n\r\n")?;
+            io::copy(&mut socket, &mut io::sink())
+        });
+
+        for words in ["429", "wants no request"] {
+            let error = issuer.token().unwrap_err().to_string();
+            assert!(error.contains(words), "{error}");
+        }
+    }
 }

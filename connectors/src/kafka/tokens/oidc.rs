@@ -3,12 +3,14 @@
 use super::{Token, TokenProvider};
 use crate::kit::Tls;
 use crate::kit::bucket::wait;
-use crate::kit::http::{body_of, client_for, root_cause, unusable};
+use crate::kit::http::{body_of, client_for, retry_after, root_cause, unusable};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::header::{ACCEPT, CONTENT_TYPE};
 use reqwest::redirect::Policy;
 use serde_json::Value;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::location::without_login;
@@ -17,6 +19,9 @@ use tidegate_object_storage::is_local;
 /// A job waits 10 s for its brokers at the start. With less, its error can name the issuer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 const MAX_ANSWER_BYTES: usize = 1 << 20;
+
+/// The longest `Retry-After` that is obeyed.
+const MAX_PAUSE: Duration = Duration::from_secs(300);
 
 /// The login of a client at an issuer of OpenID Connect, such as Keycloak, Okta or Entra ID.
 ///
@@ -34,6 +39,8 @@ pub struct Oidc {
     scope: Option<String>,
     extensions: Vec<(String, String)>,
     tls: Tls,
+    /// The end of the pause for which the issuer has asked, in milliseconds since 1970.
+    busy_until: Arc<AtomicU64>,
 }
 
 impl Oidc {
@@ -50,6 +57,7 @@ impl Oidc {
             scope: None,
             extensions: Vec::new(),
             tls: Tls::new(),
+            busy_until: Arc::default(),
         }
     }
 
@@ -108,6 +116,11 @@ impl Oidc {
             return Ok(answer);
         }
 
+        if let Some(pause) = retry_after(&response) {
+            let end = UNIX_EPOCH.elapsed().unwrap_or_default() + pause.min(MAX_PAUSE);
+            self.busy_until.store(end.as_millis() as u64, Relaxed);
+        }
+
         let reason = answer["error_description"].as_str().or(answer["error"].as_str());
         let reason = reason.unwrap_or("no reason").replace(char::is_control, " ");
         let refusal = self.sentence(format!("answers {}: {reason:.200}", response.status()));
@@ -126,9 +139,12 @@ impl Oidc {
         let value =
             answer["access_token"].as_str().ok_or("has sent no access_token; check its URL")?;
 
-        // Unlike a time in the token, a duration doesn't depend on the issuer's clock.
         let by_answer = seconds(&answer["expires_in"]).and_then(|life| asked.checked_add(life));
-        let expires = by_answer.or_else(|| expiry_of(value));
+        let expires = match (by_answer, expiry_of(value)) {
+            // Brokers go by the token, which a gateway may have stored for a while. One that seems over shows a wrong clock.
+            (Some(by_answer), Some(by_token)) if by_token > asked => Some(by_answer.min(by_token)),
+            (by_answer, by_token) => by_answer.or(by_token),
+        };
         let expires =
             expires.ok_or("has sent neither expires_in nor a token with the claim exp")?;
         Ok(Token { extensions: self.extensions.clone(), ..Token::new(value, expires) })
@@ -138,6 +154,13 @@ impl Oidc {
 impl TokenProvider for Oidc {
     fn token(&self) -> Result<Token> {
         let asked = SystemTime::now();
+        let busy_until = UNIX_EPOCH + Duration::from_millis(self.busy_until.load(Relaxed));
+        if let Ok(pause) = busy_until.duration_since(asked) {
+            let fault =
+                format!("is busy, and wants no request for another {} s", pause.as_secs() + 1);
+            return Err(Error::external(self.sentence(fault)));
+        }
+
         let answer = wait(self.ask())??;
         // A gateway may answer with a page of its own while the issuer is down.
         self.token_in(&answer, asked).map_err(|fault| Error::external(self.sentence(fault)))
@@ -167,6 +190,7 @@ mod tests {
         for (answer, end) in [
             (json!({ "access_token": token, "expires_in": 60 }), Some(60)),
             (json!({ "access_token": "opaque", "expires_in": "60" }), Some(60)),
+            (json!({ "access_token": token, "expires_in": 3600 }), Some(90)),
             (json!({ "access_token": token }), Some(90)),
             (json!({ "access_token": "opaque", "expires_in": 1e300 }), None),
             (json!({ "expires_in": 60 }), None),

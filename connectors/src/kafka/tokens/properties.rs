@@ -19,6 +19,15 @@ const SCOPE: &str = "sasl.oauthbearer.scope";
 const EXTENSIONS: &str = "sasl.oauthbearer.extensions";
 const AUTHORITY: &str = "https.ca.location";
 const REGION: &str = "aws.region";
+const JAAS: &str = "sasl.jaas.config";
+
+/// The properties that name a class of Java.
+const HANDLERS: [&str; 2] =
+    ["sasl.client.callback.handler.class", "sasl.login.callback.handler.class"];
+
+/// The options of Amazon's login module that don't choose an identity.
+const HARMLESS_OPTIONS: [&str; 4] =
+    ["awsDebugCreds", "awsMaxRetries", "awsMaxBackOffTimeMs", "awsStsRegion"];
 
 /// The properties of one login.
 type Login = BTreeMap<&'static str, String>;
@@ -39,6 +48,7 @@ pub(crate) fn take_login(settings: &mut ClientSettings) -> Result<Option<Tokens>
 
     let login = match settings.get(MECHANISM_PROPERTY).unwrap_or("GSSAPI") {
         "AWS_MSK_IAM" => take_iam(settings)?,
+        MECHANISM if has_handler_of_amazon(settings) => take_iam(settings)?,
         MECHANISM if is_set(METHOD, "oidc") && !is_built_in("oidc") => {
             if is_set(GRANT, "client_credentials") {
                 settings.remove(GRANT);
@@ -73,19 +83,38 @@ fn is_built_in(feature: &str) -> bool {
     features.is_ok_and(|features| features.contains(feature))
 }
 
+fn has_handler_of_amazon(settings: &ClientSettings) -> bool {
+    let mut classes = HANDLERS.iter().filter_map(|name| settings.get(name));
+    classes.any(|class| class.trim_end().ends_with("IAMOAuthBearerLoginCallbackHandler"))
+}
+
 fn take_iam(settings: &mut ClientSettings) -> Result<Login, KafkaError> {
     settings.property(MECHANISM_PROPERTY, MECHANISM);
 
-    // Scripts for Flink name the classes of Amazon's library. An option of those would choose another identity.
-    settings.remove("sasl.client.callback.handler.class");
-    if settings.remove("sasl.jaas.config").is_some_and(|module| module.contains('=')) {
-        let why = "its options are not supported; choose the identity with AWS_PROFILE or the other variables of AWS";
-        return Err(KafkaError::property("sasl.jaas.config", why));
+    // Scripts for Flink name the classes of Amazon's library.
+    for name in HANDLERS {
+        settings.remove(name);
     }
+    check_module(&settings.remove(JAAS).unwrap_or_default())?;
 
     let region = settings.remove(REGION).or_else(|| region_in(settings.servers()));
     let why = "the names of the brokers don't tell their region, so set this to it";
     Ok([(REGION, region.ok_or_else(|| KafkaError::property(REGION, why))?)].into())
+}
+
+/// Refuses the options of Amazon's login module that would choose another identity.
+fn check_module(module: &str) -> Result<(), KafkaError> {
+    let before_signs = module.rsplit('=').skip(1);
+    let mut options = before_signs.filter_map(|text| text.split_whitespace().next_back());
+
+    let why = if module.contains("awsRoleArn") {
+        "no role can be assumed; give the role to the machine or the pod, or set the keys that `aws sts assume-role` prints"
+    } else if options.all(|option| HARMLESS_OPTIONS.contains(&option)) {
+        return Ok(());
+    } else {
+        "its options are not supported; choose the identity with AWS_PROFILE or the other variables of AWS"
+    };
+    Err(KafkaError::property(JAAS, why))
 }
 
 /// Returns the region in a name such as `boot-1.c2.kafka-serverless.eu-west-1.amazonaws.com`.
@@ -155,6 +184,10 @@ mod tests {
             login(&[IAM, brokers, ("sasl.jaas.config", "IAMLoginModule required;")]).unwrap();
 
         assert!(by_name == login(&[IAM, (REGION, "eu-west-1")]).unwrap());
+        let handler = "software.amazon.msk.auth.iam.IAMOAuthBearerLoginCallbackHandler";
+        let module = (JAAS, "OAuthBearerLoginModule required awsDebugCreds=true;");
+        let in_java = [OIDC[0], brokers, module, (HANDLERS[0], handler), (HANDLERS[1], handler)];
+        assert!(by_name == login(&in_java).unwrap());
         assert!(by_name != login(&[IAM, brokers, (REGION, "us-east-1")]).unwrap());
     }
 
@@ -167,7 +200,8 @@ mod tests {
             (&[&OIDC[..], &[(EXTENSIONS, "a")]].concat(), "name=value"),
             (&[OIDC[1], ("security.protocol", "SSL")], "SASL_SSL"),
             (&[IAM], "their region"),
-            (&[IAM, ("sasl.jaas.config", "IAMLoginModule required awsRoleArn=x;")], "AWS_PROFILE"),
+            (&[IAM, (JAAS, "IAMLoginModule required awsRoleArn=x;")], "no role can be assumed"),
+            (&[IAM, (JAAS, "IAMLoginModule required awsProfileName=x;")], "AWS_PROFILE"),
         ] {
             let error = login(properties).expect_err(words).to_string();
             assert!(error.contains(words), "{error}");

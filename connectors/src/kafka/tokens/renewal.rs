@@ -5,13 +5,17 @@ use super::{Token, TokenProvider};
 use crate::kit::client::retry_delay;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Weak};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 use std::{fmt, io, thread};
 use tidegate_engine::error::{Error, Result, catch};
 use tidegate_engine::sync::Mutex;
 
 /// Tokens expire by the wall clock, which may jump, so the thread looks at that often. No provider is asked more often.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The least time between a request and the one that replaces its rejected token. It doubles while brokers keep rejecting.
+const FIRST_REPLACEMENT_DELAY: Duration = Duration::from_secs(1);
+const MAX_REPLACEMENT_DELAY: Duration = Duration::from_secs(30);
 
 /// The tokens of one provider. Clones share them.
 #[derive(Clone)]
@@ -30,12 +34,38 @@ struct State {
     due: Option<SystemTime>,
     /// The error of the last try.
     failure: Option<Error>,
+    /// The time at which the token has arrived.
+    received: Option<Instant>,
+    /// `true` once a login has failed since then.
+    is_rejected: bool,
+    /// The number of tokens in a row that were replaced for that reason.
+    replacements: u32,
     has_thread: bool,
 }
 
 impl State {
     fn valid_token(&self) -> Option<&Token> {
         self.token.as_ref().filter(|token| token.expires > SystemTime::now())
+    }
+
+    fn is_due(&self) -> bool {
+        let delay = FIRST_REPLACEMENT_DELAY.saturating_mul(2_u32.saturating_pow(self.replacements));
+        let has_waited =
+            self.received.is_some_and(|at| at.elapsed() >= delay.min(MAX_REPLACEMENT_DELAY));
+
+        // After a failure, its own delay counts.
+        let needs_replacement = self.is_rejected && has_waited && self.failure.is_none();
+        needs_replacement || self.due.is_none_or(|due| due <= SystemTime::now())
+    }
+
+    fn receive(&mut self, token: Token) {
+        // A token that has served for long was not wrong from its start.
+        let has_served = self.received.is_some_and(|at| at.elapsed() > 2 * MAX_REPLACEMENT_DELAY);
+        let is_replacement = std::mem::take(&mut self.is_rejected) && !has_served;
+        self.replacements = if is_replacement { self.replacements.saturating_add(1) } else { 0 };
+
+        self.received = Some(Instant::now());
+        self.token = Some(token);
     }
 }
 
@@ -81,6 +111,11 @@ impl Tokens {
         self.0.state.lock().valid_token().cloned()
     }
 
+    /// Asks for another token, because a login has failed. The present one stays until then: a broker that starts may refuse any.
+    pub fn reject(&self) {
+        self.0.state.lock().is_rejected = true;
+    }
+
     /// Returns the reason why there is no valid token, once that is known.
     pub fn failure(&self) -> Option<Error> {
         let state = self.0.state.lock();
@@ -114,7 +149,7 @@ impl Tokens {
             let mut state = self.0.state.lock();
             state.clients.retain(|client| client.strong_count() > 0);
             state.has_thread = !state.clients.is_empty();
-            if !state.has_thread || state.due.is_none_or(|due| due <= SystemTime::now()) {
+            if !state.has_thread || state.is_due() {
                 return state.has_thread;
             }
 
@@ -135,7 +170,7 @@ impl Tokens {
         let clients: Vec<_> = state.clients.iter().filter_map(Weak::upgrade).collect();
         let handed = clients.iter().try_for_each(|client| set_token(client.native(), &token));
         if handed.is_ok() {
-            state.token = Some(token);
+            state.receive(token);
         }
         drop(state);
 

@@ -85,10 +85,14 @@ fn present_token(
     tokens: &Tokens,
 ) -> Result<SaslAuthenticateResponse, Failure> {
     let token = tokens.current().ok_or_else(|| refused(connection, "there is no valid token"))?;
-    let answer = exchange(connection, token.login_message())?;
+    let answer = send(connection, token.login_message())?;
+
     // A broker explains a refusal in an answer without an error code.
-    if !answer.auth_bytes.is_empty() {
-        return Err(refused(connection, "the broker refuses the token"));
+    let explained =
+        || (!answer.auth_bytes.is_empty()).then(|| "the broker refuses the token".to_owned());
+    if let Some(why) = refusal_in(&answer).or_else(explained) {
+        tokens.reject();
+        return Err(refused(connection, &why));
     }
     Ok(answer)
 }
@@ -97,15 +101,20 @@ fn exchange(
     connection: &mut Connection,
     message: String,
 ) -> Result<SaslAuthenticateResponse, Failure> {
-    let answer =
-        connection.call(&SaslAuthenticateRequest::default().with_auth_bytes(message.into()))?;
-    match answer.error_code.err() {
+    let answer = send(connection, message)?;
+    match refusal_in(&answer) {
         None => Ok(answer),
-        Some(error) => {
-            let why = answer.error_message.map_or_else(|| describe(error), |why| why.to_string());
-            Err(refused(connection, &why))
-        }
+        Some(why) => Err(refused(connection, &why)),
     }
+}
+
+fn send(connection: &mut Connection, message: String) -> Result<SaslAuthenticateResponse, Failure> {
+    connection.call(&SaslAuthenticateRequest::default().with_auth_bytes(message.into()))
+}
+
+fn refusal_in(answer: &SaslAuthenticateResponse) -> Option<String> {
+    let error = answer.error_code.err()?;
+    Some(answer.error_message.as_ref().map_or_else(|| describe(error), ToString::to_string))
 }
 
 /// Creates the failure of a login. It is not final: a broker that starts may refuse the right password, too.

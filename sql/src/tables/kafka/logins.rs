@@ -20,14 +20,18 @@ pub fn translate(options: &mut Options) -> PlanResult {
         options.text(&format!("properties.ssl.{store}.type")).is_some_and(|kind| kind == "PEM")
     };
     let [has_pem_authority, has_pem_key] = ["truststore", "keystore"].map(is_pem);
+    // The connector itself knows Amazon's classes.
+    let is_of_amazon = options.0.iter().any(|option| {
+        option.name.starts_with("properties.sasl.")
+            && ["IAMLoginModule", "IAMOAuthBearerLogin"]
+                .iter()
+                .any(|class| option.value.contains(class))
+    });
 
     for option in std::mem::take(&mut options.0) {
         let renamed = |name: &str| Setting { name: format!("properties.{name}"), ..option.clone() };
         match option.name.strip_prefix("properties.").unwrap_or_default() {
-            // The connector itself knows Amazon's module.
-            "sasl.jaas.config" if !option.value.contains("IAMLoginModule") => {
-                options.0.extend(login(&option)?)
-            }
+            "sasl.jaas.config" if !is_of_amazon => options.0.extend(login(&option)?),
             "sasl.login.callback.handler.class"
                 if option.value.ends_with(".OAuthBearerLoginCallbackHandler") =>
             {
@@ -60,21 +64,31 @@ fn login(jaas: &Setting) -> PlanResult<Vec<Setting>> {
         refuse!(at: jaas.position, "invalid '{JAAS}': expected a login module for PLAIN, SCRAM or OAUTHBEARER, as in 'PlainLoginModule required username=\"ann\" password=\"${{PASSWORD}}\";'");
     }
 
+    let property = |name: &str, value| Setting {
+        name: format!("properties.{name}"),
+        value,
+        position: jaas.position,
+    };
     let mut properties = Vec::new();
+    let mut extensions = Vec::new();
     for found in
         pattern(OPTION).captures_iter(&jaas.value).filter(|found| &found[1] != "serviceName")
     {
-        let Some((_, property)) = LOGIN_OPTIONS.iter().find(|(name, _)| *name == &found[1]) else {
-            let known = LOGIN_OPTIONS.map(|(name, _)| name).join(", ");
-            refuse!(at: jaas.position, "'{JAAS}' may only have {known}; set the others as properties of librdkafka");
-        };
         let written = found.iter().skip(2).flatten().next().map_or("", |value| value.as_str());
         let value = pattern(r"\\(.)").replace_all(written, "$1").into_owned();
-        properties.push(Setting {
-            name: format!("properties.{property}"),
-            value,
-            position: jaas.position,
-        });
+
+        if let Some(extension) = found[1].strip_prefix("extension_") {
+            extensions.push(format!("{extension}={value}"));
+        } else if let Some((_, name)) = LOGIN_OPTIONS.iter().find(|(name, _)| *name == &found[1]) {
+            properties.push(property(name, value));
+        } else {
+            let known = LOGIN_OPTIONS.map(|(name, _)| name).join(", ");
+            refuse!(at: jaas.position, "'{JAAS}' may only have {known} and extension_..; set the others as properties of librdkafka");
+        }
+    }
+
+    if !extensions.is_empty() {
+        properties.push(property("sasl.oauthbearer.extensions", extensions.join(",")));
     }
     Ok(properties)
 }
@@ -102,6 +116,15 @@ mod tests {
         assert_eq!(
             translated(&[("sasl.jaas.config", jaas)]).unwrap(),
             ["sasl.username=ann", r#"sasl.password=a"; b=c\"#]
+        );
+    }
+
+    #[test]
+    fn the_extensions_of_confluent_become_one_property() {
+        let jaas = "OAuthBearerLoginModule required extension_logicalCluster='lkc-1' extension_identityPoolId='pool-1';";
+        assert_eq!(
+            translated(&[("sasl.jaas.config", jaas)]).unwrap(),
+            ["sasl.oauthbearer.extensions=logicalCluster=lkc-1,identityPoolId=pool-1"]
         );
     }
 
