@@ -77,6 +77,8 @@ pub struct IcebergSink {
     /// `None` if the table decides.
     expires: Option<bool>,
     is_declared_owner: bool,
+    /// `true` if the statement that fills the table also creates it.
+    expects_new_table: bool,
     roll_every: Option<Duration>,
     roll_bytes: u64,
     outage_timeout: Duration,
@@ -96,6 +98,7 @@ impl IcebergSink {
             properties: BTreeMap::new(),
             expires: None,
             is_declared_owner: false,
+            expects_new_table: false,
             roll_every: None,
             roll_bytes: Limits::default().bytes,
             outage_timeout: COMMIT_TIMEOUT,
@@ -143,6 +146,13 @@ impl IcebergSink {
     /// Signs requests for one of Amazon's services, such as `glue`, with the same credentials as for S3.
     pub fn sign_for(mut self, service: impl Into<String>, region: impl Into<String>) -> Self {
         self.access.login = Login::Amazon { service: service.into(), region: region.into() };
+        self
+    }
+
+    /// Sets a property of Iceberg's own client: `prefix`, `header.NAME`, `client.region`, or one of those for
+    /// S3 that `docs/connectors/iceberg.md` lists. The catalog may override it.
+    pub fn catalog_property(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.access.properties.insert(name.into(), value.into());
         self
     }
 
@@ -226,6 +236,13 @@ impl IcebergSink {
     #[doc(hidden)]
     pub fn with_columns(mut self, columns: Fields) -> Self {
         self.columns = Some(columns);
+        self
+    }
+
+    /// Makes a job from scratch warn if the table has rows, for `CREATE TABLE .. AS`.
+    #[doc(hidden)]
+    pub fn expects_new_table(mut self, expects: bool) -> Self {
+        self.expects_new_table = expects;
         self
     }
 }

@@ -42,6 +42,16 @@ def stored(table: str) -> list[str]:
     return [file.path for file in s3.get_file_info(folder) if file.is_file]
 
 
+def orphans(name: str) -> list[str]:
+    """Returns the files in the folder of a table that no snapshot has, except for its metadata."""
+    table = catalog().load_table(name)
+    used = {snapshot.manifest_list for snapshot in table.snapshots()}
+    manifests = {manifest.manifest_path: manifest for snapshot in table.snapshots() for manifest in snapshot.manifests(table.io)}
+    for path, manifest in manifests.items():
+        used |= {path, *(entry.data_file.file_path for entry in manifest.fetch_manifest_entry(table.io))}
+    return [path for path in stored(name) if f"s3://{path}" not in used and not path.endswith(".metadata.json")]
+
+
 def java(table: str, *columns: str) -> str:
     """Returns some columns as Java reads them, with spaces between all values. The first one is a number, and orders the rows."""
     Path("table.metadata.json").write_text(json.dumps(metadata(table)))

@@ -195,6 +195,7 @@ impl Table {
             name: &definition.name,
             table: self,
             partitions: &definition.partitions,
+            is_from_query: definition.is_from_query,
             lengths: &definition.lengths(),
             options: &options,
             zone,

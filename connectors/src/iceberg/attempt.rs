@@ -11,6 +11,7 @@ use super::schema::Wanted;
 use super::table::Table;
 use crate::files::parquet::rows::{ArrowRows, TableLayout};
 use crate::format::columns::schema::columns_of;
+use crate::kit::advice::UPSERT_ON;
 use crate::kit::bundle::{BundleWriter, Committable, Committer, Limits, Run};
 use arrow_schema::{DataType, Field, Fields};
 use serde::de::DeserializeOwned;
@@ -113,12 +114,38 @@ impl IcebergSink {
             let run = marker::next_run(&table, &restored, may_reemit, is_checkpointed)?;
             let table = wanted.add_columns(table, catalog)?;
             wanted.set_properties(&table, catalog)?;
+
+            let mirror = self.describe(&table, run);
+            self.warn_of_surprises(&table, mirror.has_rows && context.restored_from().is_none());
             codec::encode(&Begun {
                 run,
                 layout: Layout::of(&table)?.description().to_string(),
-                mirror: self.describe(&table, run),
+                mirror,
             })
         })
+    }
+
+    /// Warns where Flink would refuse the table, or would write to it in another way.
+    fn warn_of_surprises(&self, table: &Table, has_earlier_rows: bool) {
+        let name = &table.name;
+        if self.expects_new_table && has_earlier_rows {
+            tracing::warn!(
+                "the table {name} exists already, and CREATE TABLE .. AS keeps its rows; to replace them, drop it in its catalog first"
+            );
+        }
+
+        let schema = table.metadata.current_schema();
+        let key: Vec<_> =
+            schema.identifier_field_ids().filter_map(|id| schema.name_by_field_id(id)).collect();
+        if self.key.is_empty()
+            && !key.is_empty()
+            && table.property("write.upsert.enabled") == Some(true)
+        {
+            tracing::warn!(
+                "the table {name} is meant for upserts by ({}), but this job appends, so a key may get several rows; set {UPSERT_ON}",
+                key.join(", ")
+            );
+        }
     }
 
     fn find_table(

@@ -1,5 +1,6 @@
 //! Requests to a REST catalog about one table. All of them block.
 
+mod config;
 mod requests;
 
 use super::history::History;
@@ -9,9 +10,11 @@ use crate::kit::advice::{LOCATION, RENAME_SINK};
 use crate::kit::bucket::explained;
 use crate::kit::client::retry_delay;
 use crate::kit::http::client_for;
+use config::Config;
 use object_store::aws::AwsCredentialProvider;
 use requests::{Answer, escape};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use tidegate_engine::error::{Error, ErrorKind, Result};
 use tidegate_engine::location::without_login;
@@ -47,6 +50,8 @@ pub(super) struct Access {
     pub tls: Tls,
     pub scope: Option<String>,
     pub token_url: Option<String>,
+    /// The settings of Iceberg's own client.
+    pub properties: BTreeMap<String, String>,
 }
 
 pub(super) struct Catalog {
@@ -54,8 +59,7 @@ pub(super) struct Catalog {
     client: reqwest::Client,
     /// The URL of the namespaces, once the catalog has named it.
     namespaces: Option<String>,
-    /// The settings that the catalog gives all its tables.
-    defaults: Value,
+    config: Config,
     token: Option<String>,
     /// The time at which the token is renewed, if it has a lifetime.
     renewal: Option<Instant>,
@@ -91,7 +95,7 @@ impl Catalog {
             access: Access { url: url.trim_end_matches('/').to_owned(), ..access.clone() },
             client: client.build().map_err(Error::external)?,
             namespaces: None,
-            defaults: Value::Null,
+            config: Config::of_client(&access.properties)?,
             token: None,
             renewal: None,
             busy_until: None,
@@ -144,7 +148,7 @@ impl Catalog {
         let path = format!("{}?snapshots={snapshots}", self.table_path());
         let answer = self.ask("load", &path, None, NOT_FOUND)?;
         answer
-            .map(|answer| Table::parse(&self.access.table, &answer.body, &self.defaults))
+            .map(|answer| Table::parse(&self.access.table, &answer.body, &self.config.settings))
             .transpose()
     }
 
@@ -259,19 +263,11 @@ impl Catalog {
             .as_ref()
             .map(|name| format!("?warehouse={}", escape(name)))
             .unwrap_or_default();
-        let config =
+        let answer =
             self.send(&format!("{}/v1/config{query}", self.access.url), None)?.accept()?.json();
-        self.defaults = ["defaults", "overrides"]
-            .iter()
-            .filter_map(|part| config[part].as_object().cloned())
-            .flatten()
-            .collect();
 
-        let prefix = self.defaults["prefix"]
-            .as_str()
-            .filter(|prefix| !prefix.is_empty())
-            .map(|prefix| format!("/{prefix}"))
-            .unwrap_or_default();
-        Ok(self.namespaces.insert(format!("{}/v1{prefix}/namespaces", self.access.url)).clone())
+        self.config = Config::merged(&self.access.properties, &answer)?;
+        let namespaces = self.config.namespaces_at(&self.access.url);
+        Ok(self.namespaces.insert(namespaces).clone())
     }
 }

@@ -176,13 +176,7 @@ impl TableTarget {
 
         if let Some(outdated) = proposal.take_if(|proposal| proposal.base != table.version()) {
             bundles.lost_tries += 1;
-            // The answer tells nothing: a proxy may have repeated a request that has succeeded.
-            let has_lost = marker.snapshot.is_some()
-                && bundles
-                    .lists
-                    .iter()
-                    .all(|list| marker.committed(list.subtask) <= list.segments.start);
-            if has_lost && table.history.get(outdated.snapshot).is_none() {
+            if self.has_lost(&outdated, table, &marker, bundles) {
                 table.store.discard(&outdated.own_files);
             }
         }
@@ -201,6 +195,35 @@ impl TableTarget {
         failpoint!("iceberg::after_commit");
         self.manifests.set(proposal.manifests as f64);
         Ok(Some(history))
+    }
+
+    /// Returns `true` if a proposal has surely never been in the table. Its answer tells nothing: a proxy may have repeated a
+    /// request that has succeeded. And its snapshot may have expired since, while others still have its files.
+    fn has_lost(
+        &mut self,
+        proposal: &Proposal,
+        table: &Table,
+        marker: &Marker,
+        bundles: &Bundles<'_>,
+    ) -> bool {
+        if table.history.get(proposal.snapshot).is_some() {
+            return false;
+        }
+        let is_open = |list: &FileList| marker.committed(list.subtask) <= list.segments.start;
+        if marker.snapshot.is_some() && bundles.lists.iter().all(is_open) {
+            return true;
+        }
+
+        // Another subtask may have committed the same rows. No two snapshots get the same sequence number.
+        let (_, last_sequence) = proposal.base;
+        let has_winner = |history: &History| {
+            let winner = history
+                .snapshots
+                .iter()
+                .find(|snapshot| snapshot.sequence_number == last_sequence + 1);
+            winner.is_some_and(|winner| winner.snapshot_id != proposal.snapshot)
+        };
+        has_winner(&table.history) || self.catalog.load_history().is_ok_and(|all| has_winner(&all))
     }
 
     /// Expires snapshots if that is wanted. No row depends on it, so a failure leaves it to the next commit.

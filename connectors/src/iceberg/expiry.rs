@@ -42,12 +42,24 @@ pub(super) fn expire(catalog: &mut Catalog, table: &Table, history: &History) ->
         |snapshot| json!({ "action": "remove-snapshots", "snapshot-ids": [snapshot.snapshot_id] }),
     );
 
+    let is_expired = |id| expired.iter().any(|snapshot| snapshot.snapshot_id == id);
+    let statistics: Vec<_> =
+        history.statistics().filter(|(file, _)| is_expired(file.snapshot_id)).collect();
+    let of_statistics = statistics
+        .iter()
+        .map(|(file, action)| json!({ "action": action, "snapshot-id": file.snapshot_id }));
+
     failpoint!("iceberg::before_expiry");
-    let answer = catalog.commit(table, same_refs.collect(), updates.collect())?;
+    let answer =
+        catalog.commit(table, same_refs.collect(), of_statistics.chain(updates).collect())?;
     let Some(kept) = answer.filter(|kept| kept.position_of_current().is_some()) else {
         return Ok(0);
     };
     failpoint!("iceberg::after_expiry");
+
+    let is_kept = |url: &String| kept.statistics().any(|(file, _)| file.statistics_path == *url);
+    let described = statistics.iter().map(|(file, _)| file.statistics_path.clone());
+    table.store.discard(&described.filter(|url| !is_kept(url)).collect::<Vec<_>>());
 
     expired.retain(|snapshot| kept.get(snapshot.snapshot_id).is_none());
     let witnesses = witnesses(history, &expired, &kept);
@@ -155,8 +167,9 @@ fn delete_files(table: &Table, expired: &[&Snapshot], witnesses: &[&Snapshot]) -
     }
 
     // A file that was added from another folder may have other readers.
-    let folder = format!("{}/", table.data_folder());
-    let mut urls: Vec<_> = files.iter().filter(|url| url.starts_with(&folder)).collect();
+    let folders = [table.data_folder(), table.default_folder("data")].map(|folder| folder + "/");
+    let is_own = |url: &&String| folders.iter().any(|folder| url.starts_with(folder));
+    let mut urls: Vec<_> = files.iter().filter(is_own).collect();
     urls.extend(manifests.iter().map(|manifest| &manifest.manifest_path));
     urls.extend(expired.iter().map(|snapshot| &snapshot.manifest_list));
     in_parallel(&urls, |url| table.store.delete(url)).map(drop)

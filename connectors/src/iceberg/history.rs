@@ -11,6 +11,8 @@ pub(super) struct History {
     pub refs: BTreeMap<String, Reference>,
     pub properties: BTreeMap<String, String>,
     pub current_snapshot_id: Option<i64>,
+    statistics: Option<Vec<Statistics>>,
+    partition_statistics: Option<Vec<Statistics>>,
     /// The position of each snapshot, by its id.
     #[serde(skip)]
     positions: HashMap<i64, usize>,
@@ -25,6 +27,14 @@ pub(super) struct Snapshot {
     pub timestamp_ms: i64,
     pub manifest_list: String,
     pub summary: Summary,
+}
+
+/// A file in which another engine has described a snapshot.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "kebab-case")]
+pub(super) struct Statistics {
+    pub snapshot_id: i64,
+    pub statistics_path: String,
 }
 
 /// The sequence number and the time of a snapshot. In format version 1, all sequence numbers are 0.
@@ -69,6 +79,17 @@ impl History {
 
     pub fn property<T: FromStr>(&self, name: &str) -> Option<T> {
         self.properties.get(name)?.trim().to_lowercase().parse().ok()
+    }
+
+    /// Returns the files of statistics, each with the action that removes it from the table.
+    pub fn statistics(&self) -> impl Iterator<Item = (&Statistics, &'static str)> {
+        let kinds = [
+            (&self.statistics, "remove-statistics"),
+            (&self.partition_statistics, "remove-partition-statistics"),
+        ];
+        kinds
+            .into_iter()
+            .flat_map(|(files, action)| files.iter().flatten().map(move |file| (file, action)))
     }
 
     pub fn position_of_current(&self) -> Option<usize> {

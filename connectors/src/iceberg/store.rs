@@ -16,12 +16,17 @@ use tidegate_object_storage::environment;
 /// Most of the time for a small file is the latency of the store.
 const CONCURRENT_FILES: usize = 4;
 
+/// A setting of our own: `true` if the name of the bucket must be a part of the endpoint's host.
+pub(super) const IS_VIRTUAL_HOSTED: &str = "tidegate.virtual-hosted";
+
+const ENDPOINT: &str = "AWS_ENDPOINT_URL_S3";
+
 /// Iceberg's settings for stores, and the variables with the same meaning.
 const VARIABLES: [(&str, &str); 7] = [
     ("s3.access-key-id", "AWS_ACCESS_KEY_ID"),
     ("s3.secret-access-key", "AWS_SECRET_ACCESS_KEY"),
     ("s3.session-token", "AWS_SESSION_TOKEN"),
-    ("s3.endpoint", "AWS_ENDPOINT_URL_S3"),
+    ("s3.endpoint", ENDPOINT),
     ("client.region", "AWS_REGION"),
     ("s3.region", "AWS_REGION"),
     ("gcs.oauth2.token", "GOOGLE_BEARER_TOKEN"),
@@ -38,6 +43,7 @@ pub(super) struct Store {
     variables: Vec<(String, String)>,
     credentials: Vec<Credentials>,
     wants_remote_signing: bool,
+    is_virtual_hosted: bool,
     /// The clients with their own variables, by bucket and by the prefix of their keys.
     buckets: Mutex<BTreeMap<(String, Option<String>), Bucket>>,
 }
@@ -51,6 +57,7 @@ impl Store {
             wants_remote_signing: settings
                 .iter()
                 .any(|config| config["s3.remote-signing-enabled"] == "true"),
+            is_virtual_hosted: settings[0][IS_VIRTUAL_HOSTED] == true,
             buckets: Mutex::default(),
         }
     }
@@ -66,7 +73,10 @@ impl Store {
         let mut buckets = self.buckets.lock();
         if !buckets.contains_key(&name) {
             let own = closest.map(|keys| variables_of(&keys.config)).unwrap_or_default();
-            let variables = [environment(), self.variables.clone(), own].concat();
+            let mut variables = [environment(), self.variables.clone(), own].concat();
+            if self.is_virtual_hosted {
+                variables.extend(with_bucket_in_host(&variables, &name.0).into_iter().flatten());
+            }
             buckets.insert(name.clone(), Bucket::with_variables(url, &variables)?);
         }
         Ok(buckets[&name].clone())
@@ -130,6 +140,8 @@ fn variables_of(config: &Value) -> Vec<(String, String)> {
             .filter_map(|(setting, variable)| Some((*variable, config[setting].as_str()?))),
     );
 
+    variables.extend(encryption_of(config));
+
     // Azure's setting ends with the name of the account.
     let signatures = config
         .as_object()
@@ -141,6 +153,37 @@ fn variables_of(config: &Value) -> Vec<(String, String)> {
     );
 
     variables.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+}
+
+/// Returns the variables for the encryption by the store.
+fn encryption_of(config: &Value) -> Vec<(&'static str, &str)> {
+    let kind = config["s3.sse.type"].as_str().unwrap_or_default().to_lowercase();
+    let (algorithm, key_variable) = match kind.as_str() {
+        "s3" => ("AES256", None),
+        "kms" => ("aws:kms", Some("AWS_SSE_KMS_KEY_ID")),
+        "dsse-kms" => ("aws:kms:dsse", Some("AWS_SSE_KMS_KEY_ID")),
+        "custom" => ("sse-c", Some("AWS_SSE_CUSTOMER_KEY_BASE64")),
+        _ => return Vec::new(),
+    };
+
+    let mut variables = vec![("AWS_SERVER_SIDE_ENCRYPTION", algorithm)];
+    variables.extend(key_variable.zip(config["s3.sse.key"].as_str()));
+    variables
+}
+
+/// Returns the variables that move the name of a bucket, such as `s3://lake`, into the host; `None` if that is an IP address.
+fn with_bucket_in_host(
+    variables: &[(String, String)],
+    bucket: &str,
+) -> Option<[(String, String); 2]> {
+    let (_, endpoint) = variables.iter().rfind(|(name, _)| name == ENDPOINT)?;
+    let mut url = reqwest::Url::parse(endpoint).ok()?;
+    let (_, bucket) = bucket.split_once("://")?;
+    url.set_host(Some(&format!("{bucket}.{}", url.domain()?))).ok()?;
+
+    let endpoint = url.as_str().trim_end_matches('/');
+    let both = [(ENDPOINT, endpoint), ("AWS_VIRTUAL_HOSTED_STYLE_REQUEST", "true")];
+    Some(both.map(|(name, value)| (name.to_owned(), value.to_owned())))
 }
 
 /// Waits for work of the library on local files or in memory.

@@ -258,7 +258,12 @@ impl Table {
     fn folder(&self, property: &str, default: &str) -> String {
         match self.metadata.properties().get(property) {
             Some(folder) => folder.trim_end_matches('/').to_owned(),
-            None => format!("{}/{default}", self.metadata.location().trim_end_matches('/')),
+            None => self.default_folder(default),
         }
+    }
+
+    /// Returns a folder within the table's location, which it uses unless a property names another.
+    pub fn default_folder(&self, name: &str) -> String {
+        format!("{}/{name}", self.metadata.location().trim_end_matches('/'))
     }
 }

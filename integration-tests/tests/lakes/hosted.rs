@@ -143,3 +143,21 @@ fn passing_troubles_fail_nothing_and_leave_no_files() {
         json!([1100, 3])
     );
 }
+
+#[test]
+fn the_url_among_the_overrides_is_followed() {
+    let Some(mut lake) = Lake::new() else { return };
+    let real = lake.catalog;
+    lake.catalog = proxy::start(real, move |request| {
+        let config = json!({ "overrides": { "uri": format!("http://127.0.0.1:{real}/") } });
+        if request.contains("/v1/config") {
+            Fate::Answer(200, config.to_string())
+        } else {
+            refusal(404, "")
+        }
+    });
+
+    lake.finish(&format!("--to={TABLE}"));
+    lake.catalog = real;
+    lake.assert_whole(TABLE, RECORDS);
+}

@@ -11,6 +11,7 @@ mod mirrors;
 mod objects;
 mod parquet;
 mod proxy;
+mod scripts;
 mod sql;
 mod tables;
 mod unreadable;

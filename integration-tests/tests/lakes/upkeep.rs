@@ -189,3 +189,24 @@ fn merged_manifests_keep_the_ids_of_their_rows() {
     let found = lake.python("table = catalog().load_table('@.rows'); show([len(table.current_snapshot().manifests(table.io)), java('@.rows', '_row_id', 'id')])");
     assert_eq!(found, json!([2, "0 0 1 1 2 0 3 1 4 0 5 1"]));
 }
+
+#[test]
+fn expiry_removes_statistics_and_the_data_of_an_earlier_folder() {
+    let Some(lake) = Lake::new() else { return };
+    apply(&lake, "--keep=1", &[(1, Some(0))]).well();
+    lake.python(
+        "table = metadata('@.orders')
+         path = table['location'] + '/metadata/figures.stats'
+         s3.open_output_stream(path[5:]).close()
+         file = {'snapshot-id': table['current-snapshot-id'], 'statistics-path': path, 'file-size-in-bytes': 0}
+         whole = {**file, 'file-footer-size-in-bytes': 0, 'blob-metadata': []}
+         moved = {'action': 'set-properties', 'updates': {'write.data.path': table['location'] + '/moved'}}
+         described = [{'action': 'set-statistics', 'statistics': whole}, {'action': 'set-partition-statistics', 'partition-statistics': file}]
+         rest('/@/tables/orders', {'requirements': [], 'updates': [*described, moved]})",
+    );
+
+    for customer in 1..3 {
+        apply(&lake, "--keep=1", &[(1, Some(customer))]).well();
+    }
+    assert_eq!(lake.python("show(orphans('@.orders'))"), json!([]));
+}

@@ -1,6 +1,7 @@
 //! Catalogs and databases. They only divide the names of one script, and store nothing.
 
 use crate::options::{Options, Setting};
+use crate::parse::Object;
 use crate::problem::{PlanResult, Problem, refuse};
 use crate::tables::options_in_iceberg_catalog;
 use std::collections::{BTreeMap, BTreeSet};
@@ -118,6 +119,16 @@ impl Namespaces {
     /// Returns the type of a catalog that Flink would keep in another system.
     pub fn foreign_type(&self, catalog: &str) -> Option<String> {
         self.catalogs.get(catalog)?.text("type").filter(|kind| kind != "generic_in_memory")
+    }
+
+    /// Returns `true` if Flink would keep this table or database in a catalog of Iceberg.
+    pub fn is_in_iceberg(&self, object: Object, path: &[String]) -> bool {
+        let [catalog, _] = match object {
+            Object::Table => self.resolve(path).database,
+            Object::Database => self.database(path),
+            Object::View | Object::Function | Object::Catalog => return false,
+        };
+        self.foreign_type(&catalog).is_some_and(|kind| kind == "iceberg")
     }
 
     /// Returns the options of a table, with those of its catalog if it has no connector of its own.

@@ -23,6 +23,8 @@ pub struct TableDefinition {
     /// The names of the options that an `ALTER TABLE` removes.
     pub reset: Vec<String>,
     pub like: Option<Like>,
+    /// `true` for `CREATE TABLE .. AS`.
+    pub is_from_query: bool,
 }
 
 impl TableDefinition {
@@ -38,6 +40,7 @@ impl TableDefinition {
 
     /// Adds the columns of a query after the others. One that is declared keeps its type, and takes the query's place for it.
     pub fn add_results(&mut self, results: &Fields) {
+        self.is_from_query = true;
         for result in results {
             let name = result.name().clone();
             let data_type = result.data_type().clone();

@@ -122,7 +122,27 @@ impl Script {
         hints.iter_mut().try_for_each(|hint| self.expand(&mut hint.options))?;
         *self.catalog.hints() = hints;
 
+        self.warn_of_real_catalog(&command);
         self.apply(command, statement)
+    }
+
+    /// Warns of a statement that would change a catalog of Iceberg in Flink, and changes only the script's names here.
+    fn warn_of_real_catalog(&mut self, command: &Command) {
+        let (object, name, effect) = match command {
+            Command::Drop { object, name, .. } => {
+                (*object, name, "DROP deletes no data, so a later INSERT adds to its rows")
+            }
+            Command::Rename(name, _) => (Object::Table, name, "it keeps its name there"),
+            Command::Alter(name, _) => {
+                (Object::Table, name, "ALTER TABLE only changes how this script writes to it")
+            }
+            _ => return,
+        };
+
+        if self.catalog.namespaces.is_in_iceberg(object, name) {
+            let name = name.join(".");
+            self.catalog.warnings().push(format!("'{name}' stays as it is in its catalog of Iceberg: {effect}; use a client of that catalog"));
+        }
     }
 
     fn apply(&mut self, command: Command, statement: &Statement) -> PlanResult {

@@ -66,6 +66,8 @@ pub struct Declaration<'a> {
     /// It has its columns and its key, but no connector yet.
     pub table: &'a Table,
     pub partitions: &'a [String],
+    /// `true` for `CREATE TABLE .. AS`.
+    pub is_from_query: bool,
     /// The declared length of each column.
     pub lengths: &'a [Option<u64>],
     pub zone: LocalZone,

@@ -145,6 +145,23 @@ const KAFKA: &[Rule] = &[
             "OpenSSL takes the newest version that the broker offers; restrict it there",
         ),
     ),
+    (
+        &["properties.sasl.oauthbearer.client.credentials.client.id"],
+        Renamed("properties.sasl.oauthbearer.client.id"),
+    ),
+    (
+        &["properties.sasl.oauthbearer.client.credentials.client.secret"],
+        Renamed("properties.sasl.oauthbearer.client.secret"),
+    ),
+    (
+        &[
+            "properties.sasl.login.connect.timeout.ms",
+            "properties.sasl.login.read.timeout.ms",
+            "properties.sasl.login.refresh.*",
+            "properties.sasl.login.retry.*",
+        ],
+        Ignored,
+    ),
     (&["properties.cleanup.policy", "properties.metadata.max.idle.ms"], Ignored),
 ];
 
@@ -238,13 +255,15 @@ const FILESYSTEM: &[Rule] = &[
 const ICEBERG: &[Rule] = &[
     (&["upsert-enabled"], Renamed("write.upsert.enabled")),
     (&["catalog-impl"], Only(&["org.apache.iceberg.rest.RESTCatalog"], "use a REST catalog")),
+    (&["s3.access-key"], Renamed("s3.access-key-id")),
+    (&["s3.secret-key"], Renamed("s3.secret-access-key")),
+    (&["s3.region"], Renamed("client.region")),
+    (&["s3.path.style.access"], Renamed("s3.path-style-access")),
     (
         &[
-            "io-impl",
             "cache-enabled",
             "cache.*",
             "clients",
-            "s3.path-style-access",
             "write.distribution-mode",
             "write.parquet.*",
             "write-parallelism",
@@ -252,8 +271,60 @@ const ICEBERG: &[Rule] = &[
         Ignored,
     ),
     (
-        &["s3.*", "client.*"],
-        Only(&[], "export the store's own variables, such as AWS_ENDPOINT and AWS_ACCESS_KEY_ID"),
+        &[
+            "token-refresh-enabled",
+            "token-exchange-enabled",
+            "token-expires-in-ms",
+            "rest.client.*",
+            "rest-metrics-reporting-enabled",
+        ],
+        Ignored,
+    ),
+    (
+        &[
+            "s3.multipart.*",
+            "s3.staging-dir",
+            "s3.retry.*",
+            "s3.crt.*",
+            "s3.analytics-accelerator.*",
+            "s3.preload-client-enabled",
+        ],
+        Ignored,
+    ),
+    (
+        &[
+            "s3.checksum-enabled",
+            "s3.chunked-encoding-enabled",
+            "s3.delete.batch-size",
+            "s3.delete.num-threads",
+            "s3.sse.md5",
+        ],
+        Ignored,
+    ),
+    (
+        &[
+            "s3.acceleration-enabled",
+            "s3.dualstack-enabled",
+            "s3.cross-region-access-enabled",
+            "client.refresh-credentials-*",
+        ],
+        Ignored,
+    ),
+    (
+        &["s3.remote-signing-enabled", "s3.access-grants.enabled"],
+        Only(&["false"], "let the catalog hand out keys, or set 's3.access-key-id'"),
+    ),
+    (&["s3.delete-enabled"], Only(&["true"], "deny the deletions in the bucket's policy")),
+    (
+        &["s3.*"],
+        Only(&[], "set that on the bucket, as a policy, a default or a rule for its lifecycle"),
+    ),
+    (
+        &["client.*"],
+        Only(
+            &[],
+            "set 's3.access-key-id' or the variables of AWS, or give the role to the machine or the pod",
+        ),
     ),
 ];
 

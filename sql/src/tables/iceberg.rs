@@ -9,6 +9,7 @@ use crate::options::{Options, Setting, is_listed};
 use crate::problem::{PlanResult, refuse};
 use crate::row::layout::{Notation, Rules};
 use crate::row::types;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use tidegate::prelude::*;
 use tidegate::stream::SinkHandle;
 
@@ -33,11 +34,17 @@ declare_options! { OPTIONS:
     TOKEN_URL = "oauth2-server-uri": Text;
     /// A fixed bearer token.
     TOKEN = "token": Secret;
-    /// Signs requests with the keys of AWS. By default, each of the next two options turns that on.
+    /// `none`, `basic`, `oauth2` or `sigv4`. By default, the other options tell.
+    LOGIN = "rest.auth.type": Text;
+    /// The user for `basic`.
+    USERNAME = "rest.auth.basic.username": Text;
+    /// The password for `basic`.
+    PASSWORD = "rest.auth.basic.password": Secret;
+    /// Signs requests with the keys of AWS in the environment. By default, each of the next two options turns that on.
     SIGNS = "rest.sigv4-enabled": Flag;
     /// The service for the signature, such as `glue` or `s3tables`.
     SIGNING_NAME = "rest.signing-name": Text;
-    /// The region for the signature.
+    /// The region for the signature. By default, it is `client.region`.
     SIGNING_REGION = "rest.signing-region": Text;
     /// The folder of a new table. By default, the catalog chooses it.
     LOCATION = "location": Text;
@@ -61,8 +68,38 @@ declare_options! { OPTIONS:
     OUTAGE_TIMEOUT = "outage-timeout": Time or "2 min";
 }
 
-pub const ICEBERG: Listed =
-    Listed { name: "iceberg", options: &[OPTIONS, MIRROR_OPTIONS, TLS_OPTIONS], open: &open };
+declare_options! { CLIENT_OPTIONS:
+    /// The part of the catalog's URLs after `/v1`, unless the catalog names it.
+    PREFIX = "prefix": Text;
+    /// A header of each request to the catalog, such as `header.Polaris-Realm`.
+    HEADERS = "header.*": Text;
+    /// One of Iceberg's own classes for S3, Google or Azure. The location of a table chooses the client here.
+    FILE_IO = "io-impl": Text;
+    /// The region of the bucket.
+    REGION = "client.region": Text;
+    /// The URL of a store that works like S3.
+    ENDPOINT = "s3.endpoint": Text;
+    /// `false` puts the name of the bucket into the host of `s3.endpoint`. By default, it is in the path.
+    PATH_STYLE = "s3.path-style-access": Flag;
+    /// The id of the key for the bucket. Keys that the catalog hands out replace it.
+    KEY_ID = "s3.access-key-id": Text;
+    /// The secret of that key.
+    SECRET_KEY = "s3.secret-access-key": Secret;
+    /// The token of a temporary key.
+    SESSION_TOKEN = "s3.session-token": Secret;
+    /// The encryption by the store: `none`, `s3`, `kms`, `dsse-kms` or `custom`.
+    ENCRYPTION = "s3.sse.type": Text;
+    /// The id of the key in KMS, or the key for `custom` in Base64.
+    ENCRYPTION_KEY = "s3.sse.key": Secret;
+}
+
+const FILE_IOS: [&str; 4] = ["S3FileIO", "ResolvingFileIO", "GCSFileIO", "ADLSFileIO"];
+
+pub const ICEBERG: Listed = Listed {
+    name: "iceberg",
+    options: &[OPTIONS, CLIENT_OPTIONS, MIRROR_OPTIONS, TLS_OPTIONS],
+    open: &open,
+};
 
 /// Returns the options of a table in a catalog of the type `iceberg`. Some of its own are properties of the table there.
 pub fn options_in_iceberg_catalog(
@@ -92,7 +129,7 @@ pub fn options_in_iceberg_catalog(
     options
 }
 
-fn open(declared: Declaration<'_>) -> PlanResult<Box<dyn TableConnector>> {
+fn open(mut declared: Declaration<'_>) -> PlanResult<Box<dyn TableConnector>> {
     declared.check_options(&[])?;
     let Declaration { options, table, partitions, .. } = declared;
     for (name, only) in [(CATALOG_TYPE, "rest"), (VERSION, "2"), (FILE_FORMAT, "parquet")] {
@@ -108,27 +145,22 @@ fn open(declared: Declaration<'_>) -> PlanResult<Box<dyn TableConnector>> {
         refuse!(at: option.position, "a table of 'iceberg' upserts if it has a PRIMARY KEY, and only then; change that or '{UPSERTS}'");
     }
 
-    let name = options.text(TABLE).unwrap_or(declared.name.to_owned());
-    let name = format!("{}.{name}", options.required(DATABASE)?.value);
+    let name = name_in_catalog(&mut declared)?;
     // Instants fit the timestamps of Iceberg with and without a zone.
     let columns = table.columns.iter().map(|column| types::for_parquet(column, &[])).collect();
     let mut sink = IcebergSink::rest(&options.required(URI)?.value, name)
         .with_columns(columns)
         .tls(declared.tls()?.unwrap_or_default())
         .partition_by(partitions)
-        .upsert_on(table.key_names());
+        .upsert_on(table.key_names())
+        .expects_new_table(declared.is_from_query);
 
     for option in &options.0 {
         sink = match option.name.as_str() {
             WAREHOUSE => sink.warehouse(&option.value),
-            CREDENTIAL => {
-                let (id, secret) = option.value.split_once(':').unwrap_or(("", &option.value));
-                sink.credential(id, secret)
-            }
             ALLOW_REEMIT => sink.allow_reemit(option.flag()?),
             SCOPE => sink.scope(&option.value),
             TOKEN_URL => sink.token_url(&option.value),
-            TOKEN => sink.token(&option.value),
             ROLL_INTERVAL => sink.roll_every(option.duration()?),
             FILE_SIZE => sink.roll_bytes(option.bytes()?),
             OUTAGE_TIMEOUT => sink.outage_timeout(option.duration()?),
@@ -141,14 +173,109 @@ fn open(declared: Declaration<'_>) -> PlanResult<Box<dyn TableConnector>> {
         };
     }
 
-    let names_signature = options.get(SIGNING_NAME).or(options.get(SIGNING_REGION)).is_some();
-    if options.read(SIGNS, Setting::flag)?.unwrap_or(names_signature) {
-        sink = sink.sign_for(
-            &options.required(SIGNING_NAME)?.value,
-            &options.required(SIGNING_REGION)?.value,
-        );
-    }
+    let sink = with_login(with_client_options(sink, &mut declared)?, options)?;
     Ok(Box::new(Iceberg { sink, is_owned: declared.owns_table()? }))
+}
+
+fn name_in_catalog(declared: &mut Declaration<'_>) -> PlanResult<String> {
+    let database = &declared.options.required(DATABASE)?.value;
+    let table = declared.options.text(TABLE).unwrap_or(declared.name.to_owned());
+    if let Some((levels, last)) = table.rsplit_once('.') {
+        declared.warnings.push(format!(
+            "a dot separates namespaces, so '{table}' is the table '{last}' in '{database}.{levels}'; for a table in '{database}', choose a name without one"
+        ));
+    }
+    Ok(format!("{database}.{table}"))
+}
+
+fn with_client_options(
+    mut sink: IcebergSink,
+    declared: &mut Declaration<'_>,
+) -> PlanResult<IcebergSink> {
+    let options = declared.options;
+    if let Some(class) = options.text(FILE_IO)
+        && !FILE_IOS.iter().any(|known| class.ends_with(known))
+    {
+        declared.warnings.push(format!(
+            "'{FILE_IO}' has no effect: the location of '{}' chooses its client",
+            declared.name
+        ));
+    }
+    options.read(ENCRYPTION, |option| {
+        option.choice(&["none", "s3", "kms", "dsse-kms", "custom"].map(|kind| (kind, ())))
+    })?;
+    if options.get(KEY_ID).or(options.get(SECRET_KEY)).is_some() {
+        options.required(KEY_ID).and(options.required(SECRET_KEY))?;
+    }
+
+    let names: Vec<_> = CLIENT_OPTIONS.iter().map(|option| option.name).collect();
+    for option in options.0.iter().filter(|option| is_listed(&option.name, &names)) {
+        let value = if option.name == PATH_STYLE {
+            option.flag()?.to_string()
+        } else {
+            option.value.clone()
+        };
+        sink = sink.catalog_property(&option.name, value);
+    }
+    Ok(sink)
+}
+
+/// A value of `rest.auth.type`.
+#[derive(Clone, Copy)]
+enum Login {
+    None,
+    Basic,
+    OAuth,
+    Amazon,
+}
+
+fn with_login(sink: IcebergSink, options: &Options) -> PlanResult<IcebergSink> {
+    let choices = [
+        ("none", Login::None),
+        ("basic", Login::Basic),
+        ("oauth2", Login::OAuth),
+        ("sigv4", Login::Amazon),
+    ];
+    let chosen = options.read(LOGIN, |option| option.choice(&choices))?;
+    let names_signature = options.get(SIGNING_NAME).or(options.get(SIGNING_REGION)).is_some();
+    let secret =
+        options.0.iter().rfind(|option| [CREDENTIAL, TOKEN].contains(&option.name.as_str()));
+
+    let login = match (options.read(SIGNS, Setting::flag)?, chosen) {
+        (Some(true), _) => Login::Amazon,
+        (_, Some(login)) => login,
+        (None, None) if names_signature => Login::Amazon,
+        _ if options.get(USERNAME).is_some() => Login::Basic,
+        _ if secret.is_some() => Login::OAuth,
+        _ => Login::None,
+    };
+
+    Ok(match login {
+        Login::None => sink,
+        Login::Basic => {
+            let both = format!(
+                "{}:{}",
+                options.required(USERNAME)?.value,
+                options.required(PASSWORD)?.value
+            );
+            sink.catalog_property(
+                "header.Authorization",
+                format!("Basic {}", BASE64_STANDARD.encode(both)),
+            )
+        }
+        Login::OAuth => match secret.map_or_else(|| options.required(CREDENTIAL), Ok)? {
+            token if token.name == TOKEN => sink.token(&token.value),
+            Setting { value, .. } => {
+                let (id, secret) = value.split_once(':').unwrap_or(("", value));
+                sink.credential(id, secret)
+            }
+        },
+        Login::Amazon => {
+            let region =
+                options.required(SIGNING_REGION).or_else(|lack| options.get(REGION).ok_or(lack))?;
+            sink.sign_for(&options.required(SIGNING_NAME)?.value, &region.value)
+        }
+    })
 }
 
 struct Iceberg {

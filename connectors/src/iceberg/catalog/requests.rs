@@ -1,9 +1,10 @@
 //! Sends one request to a catalog, with its login.
 
+use super::config::is_same_server;
 use super::{Access, Catalog, Login};
 use crate::kit::advice::{CATALOG_LOGIN, CATALOG_TLS, WAREHOUSE};
 use crate::kit::bucket::{explained, wait};
-use crate::kit::http::{body_of, root_cause};
+use crate::kit::http::{body_of, retry_after, root_cause};
 use http::{Method, Request, header};
 use object_store::aws::AwsAuthorizer;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
@@ -71,11 +72,11 @@ impl Catalog {
                 self.token = self.log_in()?;
             }
 
+            let method = if body.is_some() { Method::POST } else { Method::GET };
             let mut request = Request::builder()
-                .method(if body.is_some() { Method::POST } else { Method::GET })
+                .method(method)
                 .uri(url)
-                .header(header::CONTENT_TYPE, "application/json")
-                .header("x-iceberg-access-delegation", "vended-credentials");
+                .header(header::CONTENT_TYPE, "application/json");
             if let Some(token) = &self.token {
                 request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
             }
@@ -117,6 +118,13 @@ impl Catalog {
     fn execute(&mut self, request: http::Result<Request<String>>) -> Result<Answer> {
         self.busy_until = None;
         let mut request = request.map_err(Error::user)?;
+        // An issuer elsewhere has no use for the catalog's headers, which may be secret.
+        if is_same_server(&self.access.url, &request.uri().to_string()) {
+            for (name, value) in &self.config.headers {
+                request.headers_mut().entry(name).or_insert_with(|| value.clone());
+            }
+        }
+
         let answer = async {
             self.sign(&mut request).await.map_err(Error::external)?;
             let request = request.try_into().map_err(Error::user)?;
@@ -126,11 +134,7 @@ impl Catalog {
             let body = body.ok_or_else(|| {
                 Error::user("the answer has more than 256 MiB; expire old snapshots")
             })?;
-            let seconds = response
-                .headers()
-                .get(header::RETRY_AFTER)
-                .and_then(|value| value.to_str().ok()?.parse().ok());
-            let retry_after = Duration::from_secs(seconds.unwrap_or(0)).min(MAX_RETRY_AFTER);
+            let retry_after = retry_after(&response).unwrap_or_default().min(MAX_RETRY_AFTER);
             Ok::<_, Error>(Answer { status: response.status().as_u16(), body, retry_after })
         };
 
