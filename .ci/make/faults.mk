@@ -63,8 +63,14 @@ chaos-lakes: setup-test ## Kill and rescale jobs that write to a bucket, to Parq
 chaos-changes: setup-test ## Check that a table's mirrors stay correct through KILLS=n kills, STEPS=n changes to the table, a database restart and an upgrade
 	cargo build $(ALL) --bins --example shop_changes
 	@TIDEGATE_KILLS='$(or $(KILLS),200)' TIDEGATE_STEPS='$(or $(STEPS),500)' TIDEGATE_CHAOS_SEED='$(SEED)' \
-	  TIDEGATE_POSTGRES_18=$$(.ci/postgres install 18) .ci/lake with .ci/postgres with \
+	  TIDEGATE_POSTGRES_18=$$(.ci/postgres install 18) .ci/keep-failure chaos-changes .ci/lake with .ci/postgres with \
 	  cargo test $(ALL) --test changes --test lakes -- --nocapture --quiet random_kills_and random_changes random_events
+
+chaos-lookups: sql-programs ## Compare lookups in LOOKUPS=n random tables of PostgreSQL with plain joins, in Rust and in SQL
+	@TIDEGATE_LOOKUPS='$(or $(LOOKUPS),2000)' TIDEGATE_CHAOS_SEED='$(SEED)' .ci/postgres with \
+	  cargo test $(ALL) --test suite -- --nocapture --quiet random_lookups
+	@LOOKUPS='$(or $(LOOKUPS),2000)' $(SQL_TESTS) .ci/postgres with \
+	  $(SQL_PYTHON) -m unittest discover -s integration-tests/sql -p test_lookups.py -k random
 
 lake-upkeep: setup-test ## Commit upserts to an Iceberg table COMMITS=n times, and show its files, metadata and read time
 	cargo build $(ALL) --example shop_changes

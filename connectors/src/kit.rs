@@ -1,7 +1,7 @@
 //! The parts from which connectors are built, ours and yours.
 //!
-//! A system that can [`Connect`] becomes a sink as a [`Store`], and a table for joins as a `Lookup`. The kit does the rest:
-//! threads, batches, retries, timeouts, dead letters and metrics. `docs/connectors/custom.md` is the guide.
+//! A system that can [`Connect`] becomes a source as a [`Log`], a sink as a [`Store`], and a table for joins as a `Lookup`. The
+//! kit does the rest: threads, batches, retries, timeouts, dead letters and metrics. `docs/connectors/custom.md` is the guide.
 
 #[doc(hidden)]
 pub mod advice;
@@ -21,6 +21,7 @@ pub(crate) mod http;
 #[doc(hidden)]
 pub mod late_type;
 pub(crate) mod letter_line;
+pub mod log;
 #[cfg(feature = "async")]
 pub mod lookup;
 #[cfg(feature = "async")]
@@ -38,6 +39,7 @@ pub(crate) mod upsert_keys;
 pub(crate) mod writer_thread;
 
 pub use connect::Connect;
+pub use log::{Log, LogSource, Page};
 #[cfg(feature = "async")]
 pub use lookup::{Found, Lookup, LookupSettings, LookupStream};
 pub use store::{Batch, Outcome, Row, Store, StoreSink};

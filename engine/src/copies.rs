@@ -62,6 +62,8 @@ pub struct Mirror {
     pub has_markers: bool,
     /// The time for which the sink gathers rows.
     pub delay: Duration,
+    /// `true` if it writes without checkpoints too, and gets no marks that would need them.
+    pub needs_no_checkpoints: bool,
 }
 
 /// Describes the table of a sink, from the result of its recovery.
@@ -212,14 +214,18 @@ impl Copies {
         matches!(self.role(operator, job), Role::KeepsRows) && self.is_fed(operator)
     }
 
+    /// Returns `true` if a mirror needs checkpoints.
     pub(crate) fn has_mirror(&self) -> bool {
-        self.roles.keys().any(|operator| self.is_mirror(*operator))
+        let mut mirrors = self.roles.keys().filter_map(|operator| self.mirror(*operator));
+        mirrors.any(|mirror| !mirror.needs_no_checkpoints)
     }
 
-    pub(crate) fn is_mirror(&self, operator: OperatorId) -> bool {
-        let role = self.roles.get(&operator);
-        self.is_fed(operator)
-            && matches!(role, Some(Role::Writes(describe)) if describe(&[]).is_some())
+    /// Describes a sink that a source of tables feeds, as far as that is known before its recovery.
+    pub(crate) fn mirror(&self, operator: OperatorId) -> Option<Mirror> {
+        match self.roles.get(&operator) {
+            Some(Role::Writes(describe)) if self.is_fed(operator) => describe(&[]),
+            _ => None,
+        }
     }
 
     /// Returns the receivers of a source. `begun` has the results of the sinks' recoveries.

@@ -211,9 +211,10 @@ impl Job {
         for (operator, lock) in &self.locks {
             let name = &self.operators[operator.0 as usize].name;
             // The source of a mirror has its own rules for a copy that isn't empty.
-            let is_missed = misses_checkpoint && !self.copies.is_mirror(*operator);
-            let context =
-                LockContext::new(&self.graph, *operator, run).missing_checkpoint(is_missed);
+            let is_mirror = self.copies.mirror(*operator).is_some();
+            let context = LockContext::new(&self.graph, *operator, run)
+                .missing_checkpoint(misses_checkpoint && !is_mirror)
+                .of_mirror(is_mirror);
             locked.extend(lock(&context).map_err(|error| error.at(name))?);
         }
         Ok(locked)

@@ -10,6 +10,7 @@ use tidegate::connectors::kafka::source::KafkaSourceBuilder;
 use tidegate::connectors::kafka::{Deserializer, StartingOffsets};
 use tidegate::connectors::postgres::{PostgresChangeSink, PostgresTables};
 use tidegate::prelude::*;
+use tidegate::stores::{Redis, RedisSink};
 use tidegate::stream::Record;
 use tidegate::window::sum;
 
@@ -17,8 +18,10 @@ use tidegate::window::sum;
 enum Job {
     /// Keeps the tables `copy` and `totals`.
     Copy,
-    /// Keeps `TABLE_copy` for each table of items, and the last one also in the table of Iceberg that `--into` names.
+    /// Keeps `TABLE_copy` for each table of items, and the last one also in the table of Iceberg that `--into` names, and then in `--redis`.
     Mirror,
+    /// Keeps a table of items only in `--redis`.
+    Cache,
     /// Keeps `times_copy`.
     Times,
     /// Appends each version of an order to the table `journal`.
@@ -62,6 +65,16 @@ struct Arguments {
     file: Option<String>,
     #[arg(long, default_value = "")]
     into: String,
+    /// The URL of a server, or of a node if `--cluster` is set
+    #[arg(long)]
+    redis: Option<String>,
+    #[arg(long)]
+    cluster: bool,
+    #[arg(long, default_value = "item:")]
+    prefix: String,
+    /// Write to Redis only after each checkpoint
+    #[arg(long)]
+    committed: bool,
     #[arg(long)]
     by: Vec<String>,
     #[arg(long, default_value = "id")]
@@ -242,10 +255,22 @@ impl Arguments {
                 .boxed();
             if position == number {
                 items.sink(name, self.copy(&format!("{name}_{}", self.suffix), &self.key[0]));
+            } else if self.redis.is_some() {
+                let (items, again) = items.fork();
+                items.sink("table", self.lake());
+                self.cache(again.boxed());
             } else {
                 items.sink("table", self.lake());
             }
         }
+    }
+
+    fn cache(&self, items: DataStream<Change<i64, Item>>) {
+        let url = self.redis.clone().unwrap_or_default();
+        let redis = if self.cluster { Redis::cluster([url]) } else { Redis::url(url) };
+        let sink = RedisSink::new(redis.key_prefix(&self.prefix)).changes();
+        let sink = if self.committed { sink.committed() } else { sink };
+        items.sink("cache", if self.owns { sink.owns_table() } else { sink });
     }
 
     fn table<T: Record>(&self, name: &str) -> PostgresSink<T> {
@@ -268,6 +293,10 @@ fn main() -> Result<()> {
             again.sink("copy", arguments.copy("copy", "id"));
         }
         Job::Mirror => arguments.mirror(&env),
+        Job::Cache => {
+            let items = arguments.read(&env)?.partition_custom(|change, _| change.key as u32);
+            arguments.cache(items.boxed());
+        }
         Job::Times => {
             env.source("in", arguments.log(PostgresSource::<Timestamp, Times>::table("times")))
                 .sink("copy", arguments.copy("times_copy", "at"));

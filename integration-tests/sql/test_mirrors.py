@@ -3,6 +3,7 @@
 from engines import answer, attempt, counted, folder, wait_until
 from test_changes import PAIRS, UPSERTS, WithTables, postgres, query
 from test_connectors import drop_slot, sql
+from test_redis import WithRedis
 
 OWNED = "'sink.owns-table' = 'true'"
 
@@ -83,3 +84,25 @@ class Mirrors(WithTables):
         self.assertIn("would lose digits", attempt(script, f"--checkpoint-dir={folder()}").stderr)
         with self.running(script.replace("(3)", "(6)"), "--format=json") as job:
             self.wait_for_line(job, r'{"t":"07:00:00","j":["1.10","\"a\""]}')
+
+
+class Caches(WithRedis, WithTables):
+    def test_redis_follows_a_truncation_once_it_is_owned(self) -> None:
+        source = self.database(PAIRS)
+        sql(f"INSERT INTO {source} VALUES (1, 7)")
+
+        def script(options: str) -> str:
+            cache = self.table(PAIRS, f", 'target.key_prefix' = 'pair:'{options}")
+            return f"{declare('s', PAIRS, 'postgres-cdc', source)} {cache} INSERT INTO r SELECT * FROM s"
+
+        with self.running(script("")) as job:
+            wait_until(lambda: self.ask("KEYS pair:*") == "pair:1")
+            self.wait_for_sweep()
+            sql(f"TRUNCATE {source}; INSERT INTO {source} VALUES (2, 8)")
+            self.wait_for_line(job, OWNED)
+
+        with self.running(script(f", {OWNED}")) as job:
+            wait_until(lambda: job.poll() is not None or self.ask("KEYS pair:*") == "pair:2")
+            sql(f"TRUNCATE {source}; INSERT INTO {source} VALUES (3, 9)")
+            wait_until(lambda: job.poll() is not None or self.ask("KEYS pair:*") == "pair:3")
+            self.assertIsNone(job.poll(), self.log.read_text())

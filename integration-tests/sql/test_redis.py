@@ -15,8 +15,9 @@ def numbers(lines: list[int]) -> str:
     return "CREATE TABLE e (n BIGINT) " + files(saved("\n".join(map(str, lines)), "numbers.csv"), "csv")
 
 
-class Redis(unittest.TestCase):
+class WithRedis(unittest.TestCase):
     def setUp(self) -> None:
+        super().setUp()
         self.socket = folder() / "redis"
         command = ["redis-server", "--port", "0", "--unixsocket", str(self.socket), "--save", ""]
         server = self.enterContext(subprocess.Popen(command, stdout=subprocess.DEVNULL, cwd=self.socket.parent))
@@ -30,6 +31,8 @@ class Redis(unittest.TestCase):
     def table(self, columns: str, more: str = "") -> str:
         return f"CREATE TABLE r ({columns}) WITH ('connector' = 'redis', 'address' = 'unix://{self.socket}'{more});"
 
+
+class Redis(WithRedis):
     def test_all_types_come_back(self) -> None:
         columns = f"{COLUMNS}{NESTED[0]}, digits BYTES, code STRING, PRIMARY KEY (i, s, d) NOT ENFORCED"
         values = f"{VALUES}{NESTED[1]}, x'D76DF8', '1.50'"
@@ -77,6 +80,14 @@ class Redis(unittest.TestCase):
         other = self.table(PAIR, ", 'format' = 'hash', 'target.key_prefix' = 'new:'")
         run(other + "INSERT INTO r VALUES (9, 9)", *restore)
         self.assertEqual(self.ask("HGET new:2 v"), "1")
+
+    def test_a_job_with_waiting_rows_refuses_another_table(self) -> None:
+        options = [f"--checkpoint-dir={folder()}", "--restore=latest"]
+        table = self.table(PAIR, ", 'sink.wait-for-checkpoint' = 'true', 'target.key_prefix' = 'old:'")
+        script = f"{table} {numbers([7])} INSERT INTO r SELECT n, n FROM e"
+
+        run(script, *options)
+        self.assertIn("its table was 'old:'", attempt(script.replace("'old:'", "'new:'"), *options).stderr)
 
     def test_values_of_others_are_found_or_put_aside(self) -> None:
         self.ask("HSET 1 v 1\nHSET 2 v 007 more x\nHSET 3 v many")

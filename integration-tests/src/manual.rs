@@ -19,6 +19,7 @@ macro_rules! compile_pages {
 
 compile_pages! {
     custom: "connectors/custom.md",
+    custom_sources: "connectors/custom-sources.md",
     formats: "connectors/formats.md",
     hosted_kafka: "connectors/hosted-kafka.md",
     http: "connectors/http.md",

@@ -235,14 +235,16 @@ impl Shop {
         self.until(job, "the copy and the sums equal the database's", || self.is_copied());
     }
 
-    /// Returns `true` if `TABLE_copy` equals a table. A missing column counts as null.
+    /// Returns the rows of a table of items. A missing column counts as null.
+    pub fn items(&self, table: &str) -> String {
+        self.sql(&format!(
+            "SELECT id, to_jsonb(r) ->> 'n', to_jsonb(r) ->> 'note' FROM {table} r ORDER BY id"
+        ))
+    }
+
+    /// Returns `true` if `TABLE_copy` equals a table.
     pub fn is_mirrored(&self, table: &str) -> bool {
-        let rows = |name: &str| {
-            self.sql(&format!(
-                "SELECT id, to_jsonb(r) ->> 'n', to_jsonb(r) ->> 'note' FROM {name} r ORDER BY id"
-            ))
-        };
-        rows(table) == rows(&format!("{table}_copy"))
+        self.items(table) == self.items(&format!("{table}_copy"))
     }
 
     /// Waits until `t_copy` equals `t`, and the job has nothing left to repair.
@@ -275,6 +277,20 @@ impl Shop {
             error.lines().count() == 1 && words.iter().all(|word| error.contains(word)),
             "{words:?}: {stderr}"
         );
+    }
+
+    /// Prints the ends of the logs of the last job and of the server, which would vanish with their folder.
+    fn print_logs(&self) {
+        const LINES: usize = 200;
+
+        for name in ["stderr", "log"] {
+            let log = self.read(name);
+            let lines: Vec<_> = log.lines().collect();
+            eprintln!(
+                "--- the end of {name}:\n{}",
+                lines[lines.len().saturating_sub(LINES)..].join("\n")
+            );
+        }
     }
 
     /// Kills a job at a random moment.
@@ -315,6 +331,9 @@ impl Shop {
 
 impl Drop for Shop {
     fn drop(&mut self) {
+        if thread::panicking() {
+            self.print_logs();
+        }
         self.control("remove");
     }
 }

@@ -1,6 +1,7 @@
 //! A source that runs a user's future. Under backpressure, emitting a record waits.
 
 use crate::basic::emitted::{Emitter, RestoredFunction};
+use crate::kit::late_type::LateType;
 use context::{Shared, State};
 use crossbeam_channel::{Receiver, RecvTimeoutError, bounded};
 use std::fmt::Display;
@@ -167,13 +168,14 @@ where
         let (ending, ended) = bounded::<()>(0);
         let function = self.function.clone();
         let thread_shared = shared.clone();
+        let late_type = LateType::current();
         let spawned = thread::Builder::new().name("tidegate-async".into()).spawn(move || {
             // The function finished before the checkpoint; a second run would repeat its records.
             if done {
                 return;
             }
 
-            let result = catch(|| run(|| function(source_context), stopped));
+            let result = catch(|| run(|| function(source_context), late_type, stopped));
             thread_shared.change(|state| {
                 state.ended = Some(result);
                 state.is_awaited = true;
@@ -214,12 +216,16 @@ where
 /// Runs the future until it is complete or the subtask is dropped.
 fn run<E: Display, Fut: Future<Output = Result<(), E>>>(
     make: impl FnOnce() -> Fut,
+    late_type: LateType,
     mut stopped: oneshot::Receiver<()>,
 ) -> Result {
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| {
-            Error::external(format_args!("can't start the runtime of an async source: {error}"))
-        })?;
+    // Any thread of the runtime may read a row of SQL.
+    late_type.adopt();
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    builder.enable_all().on_thread_start(move || late_type.adopt());
+    let runtime = builder.build().map_err(|error| {
+        Error::external(format_args!("can't start the runtime of an async source: {error}"))
+    })?;
 
     let future = async {
         // Inside of the runtime, so that the function may create timers and clients before its first await.

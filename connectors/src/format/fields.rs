@@ -10,6 +10,10 @@
 //! # Ok::<(), String>(())
 //! ```
 
+mod key;
+
+pub use key::check_key;
+
 use crate::mapping::names::{FieldNames, is_similar};
 use crate::mapping::tree::Tree;
 use crate::mapping::type_fields::{FieldKind, kind_at};

@@ -3,6 +3,7 @@
 use super::advice::OUTAGE_TIMEOUT;
 use super::client::{CallFailure, Client, Fault};
 use super::deadline::{self, NoAnswer};
+use super::late_type::LateType;
 use super::outage::{ExternalSystem, Outage};
 use crossbeam_channel::{Receiver, never};
 use std::convert::Infallible;
@@ -11,6 +12,9 @@ use std::time::Duration;
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::metrics::Gauge;
 use tidegate_engine::observe::SubtaskStats;
+
+/// Long enough for a restart or a failover of most systems.
+pub(super) const DEFAULT_OUTAGE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A job that doesn't wait for a system that is down still lets it work for this long.
 const MIN_CALL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -139,7 +143,8 @@ impl<C: Connect> Link<C> {
         let system = self.system.clone();
         let timeout =
             self.client.outage.timeout().saturating_add(TIMEOUT_MARGIN).max(MIN_CALL_TIMEOUT);
-        deadline::run(timeout, &self.client, move |_| Ok(work(&system)?))
+        let late_type = LateType::current();
+        deadline::run(timeout, &self.client, move |_| Ok(late_type.during(|| work(&system))?))
     }
 
     /// Repeats calls while the system is down. `action` completes the sentence "could not ..".

@@ -35,6 +35,12 @@ impl LateType {
         !(CURRENT.get().0 as &dyn Any).is::<()>()
     }
 
+    /// Puts the description in force for the rest of this thread's life.
+    #[cfg(feature = "async")]
+    pub(crate) fn adopt(self) {
+        CURRENT.set(self);
+    }
+
     /// Puts the description in force while `code` runs.
     #[inline]
     pub fn during<R>(self, code: impl FnOnce() -> R) -> R {

@@ -2,24 +2,25 @@
 
 mod batch;
 mod held;
+mod recovery;
 mod writer;
 
 pub use batch::{Batch, Row, Version};
 
+use super::advice::OWNS_TABLE;
 use super::buffered_writer::BufferedWriter;
-use super::connect::{Connect, Link};
+use super::connect::{Connect, DEFAULT_OUTAGE_TIMEOUT, Link};
 use super::dead_letters::OnError;
+use recovery::{Begun, Run};
 use std::sync::Arc;
 use std::time::Duration;
 use tidegate_engine::build::OpenContext;
-use tidegate_engine::checkpoint::{StateParameters, codec};
-use tidegate_engine::error::Result;
+use tidegate_engine::checkpoint::{Checksum, StateParameters, codec};
+use tidegate_engine::copies::{Mirror, Ownership};
+use tidegate_engine::error::{Error, Result};
 use tidegate_engine::sink::{LockContext, OutputLock, RecoveryContext, Sink};
 use tidegate_engine::sync::Mutex;
 pub(crate) use writer::METRICS;
-
-/// Long enough for a restart or a failover of most stores.
-const DEFAULT_OUTAGE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A system that sets and deletes keys. A write must be harmless if it is repeated.
 pub trait Store<T>: Connect {
@@ -34,6 +35,46 @@ pub trait Store<T>: Connect {
     /// refuse its batches with a lower [`Version`]. By default, nothing stops a replaced run that wakes up.
     fn take_over(&self, _connection: &mut Self::Connection, _sink: &str) -> Result<u64> {
         Ok(0)
+    }
+
+    /// Names the table, without its server or a secret. A job refuses to resume with another one while its checkpoint has rows.
+    fn target(&self) -> Option<String> {
+        None
+    }
+
+    /// Returns `true` if the table has a key. A source that starts from scratch then repairs it, or warns.
+    fn has_rows(&self, _connection: &mut Self::Connection) -> Result<bool> {
+        Ok(false)
+    }
+
+    /// Fails unless the sink may [own its table](StoreSink::owns_table). A store that allows it implements the next three methods.
+    fn check_ownership(&self) -> Result {
+        Err(Error::user(format_args!(
+            "could not own a table in {}: its connector can't delete the keys that a source lacks; remove {OWNS_TABLE}",
+            Self::SYSTEM
+        )))
+    }
+
+    /// Remembers that a *reading*, in which a source sends its whole table again, has brought the keys of these rows. All
+    /// subtasks share that memory, so it must be in the store. The rows are written next; at the beginning there are none.
+    fn note(&self, _connection: &mut Self::Connection, _reading: u64, _rows: &[Row]) -> Result {
+        Ok(())
+    }
+
+    /// Deletes some of the keys that a reading has not brought, while other subtasks note and write theirs. It is called until
+    /// it returns `true`, and begins anew on a new connection. It must delete nothing for a reading that is forgotten.
+    fn sweep(
+        &self,
+        _connection: &mut Self::Connection,
+        _reading: u64,
+        _version: &Version,
+    ) -> Result<bool> {
+        Ok(true)
+    }
+
+    /// Removes the notes of a reading.
+    fn forget(&self, _connection: &mut Self::Connection, _reading: u64) -> Result {
+        Ok(())
     }
 }
 
@@ -58,8 +99,8 @@ pub struct StoreSink<S> {
     is_committed: bool,
     outage_timeout: Duration,
     on_error: OnError,
-    /// Identifies the job in all of its runs, once it is known.
-    job: Mutex<String>,
+    is_owned: bool,
+    run: Mutex<Run>,
 }
 
 impl<S> StoreSink<S> {
@@ -70,7 +111,8 @@ impl<S> StoreSink<S> {
             is_committed: false,
             outage_timeout: DEFAULT_OUTAGE_TIMEOUT,
             on_error: OnError::Fail,
-            job: Mutex::default(),
+            is_owned: false,
+            run: Mutex::default(),
         }
     }
 
@@ -80,6 +122,13 @@ impl<S> StoreSink<S> {
     /// deleted just before a crash may stay so.
     pub fn committed(mut self) -> Self {
         self.is_committed = true;
+        self
+    }
+
+    /// Promises that the table has only keys of this sink. Behind a `PostgresSource`, it then deletes all keys that the source
+    /// lacks: after a `TRUNCATE`, when a table is read again, and when the job starts from scratch.
+    pub fn owns_table(mut self) -> Self {
+        self.is_owned = true;
         self
     }
 
@@ -101,6 +150,9 @@ impl<T: 'static, S: Store<T>> Sink<T> for StoreSink<S> {
     type Writer = BufferedWriter<writer::RowEncoder<S>>;
 
     fn check(&self) -> Result {
+        if self.is_owned {
+            self.store.check_ownership()?;
+        }
         Link::new(&self.store, self.outage_timeout).check()?;
         self.on_error.check()
     }
@@ -108,7 +160,8 @@ impl<T: 'static, S: Store<T>> Sink<T> for StoreSink<S> {
     fn lock(&self, context: &LockContext<'_>) -> Result<Option<OutputLock>> {
         // A job without checkpoints has no other runs.
         let run = context.run();
-        *self.job.lock() = run.job_id.clone().unwrap_or_else(|| format!("{:016x}", run.id));
+        let job = run.job_id.clone().unwrap_or_else(|| format!("{:016x}", run.id));
+        *self.run.lock() = Run { job, is_mirror: context.is_mirror() };
         Ok(None)
     }
 
@@ -117,30 +170,27 @@ impl<T: 'static, S: Store<T>> Sink<T> for StoreSink<S> {
         context: &RecoveryContext<'_>,
         committables: Option<Vec<Vec<u8>>>,
     ) -> Result<Vec<u8>> {
-        let sink = format!("{}:{}", *self.job.lock(), context.uid());
-        let token =
-            Link::new(&self.store, self.outage_timeout).retry("begin to write", |link| {
-                let sink = sink.clone();
-                link.call_alone(move |store, connection| store.take_over(connection, &sink))
-            })?;
-
-        let begun = (sink, token);
-        writer::write_restored(
-            self,
-            &context.uid(),
-            begun.clone(),
-            committables.unwrap_or_default(),
-        )?;
-        codec::encode(&begun)
+        codec::encode(&recovery::recover(self, &context.uid(), committables.unwrap_or_default())?)
     }
 
     fn open(&self, context: &mut OpenContext<'_>) -> Result<Self::Writer> {
-        let begun = context.begun().map(codec::decode).transpose()?;
-        let (sink, token) = begun.unwrap_or_default();
-        writer::open(self, Version { sink, token, subtask: context.subtask(), number: 0 }, context)
+        let begun: Option<Begun> = context.begun().map(codec::decode).transpose()?;
+        writer::open(self, begun.unwrap_or_default().version(context.subtask()), context)
     }
 
     fn state_parameters(&self) -> StateParameters {
-        StateParameters::of_kind(S::SYSTEM)
+        let targets = self.store.target().into_iter();
+        targets
+            .fold(StateParameters::of_kind(S::SYSTEM), |kind, target| kind.fixed("table", target))
+    }
+
+    fn mirror(&self, begun: &[u8]) -> Option<Mirror> {
+        Some(Mirror {
+            ownership: self.is_owned.then_some(Ownership::Declared),
+            identity: Checksum::of(self.store.target().unwrap_or_default().as_bytes()).0,
+            has_rows: codec::decode::<Begun>(begun).is_ok_and(|begun| begun.has_rows),
+            needs_no_checkpoints: !self.is_owned,
+            ..Mirror::default()
+        })
     }
 }

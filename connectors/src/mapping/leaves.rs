@@ -53,6 +53,14 @@ pub(crate) trait LeafVisitor {
     fn check_varying(&mut self, _kind: Varying) -> Result<(), Self::Error> {
         Ok(())
     }
+
+    /// Precedes the values of a variant.
+    fn variant(&mut self, _name: &'static str) -> Result<(), Self::Error> {
+        Ok(())
+    }
+
+    /// Reports a field that its struct leaves out.
+    fn skip(&mut self, _field: &'static str) {}
 }
 
 /// A serializer that shows the leaves to a visitor. It shows the times of a [`TimeWindow`] as text.
@@ -190,9 +198,10 @@ impl<'a, V: LeafVisitor> Serializer for Leaves<'a, V> {
         self,
         _name: &'static str,
         _index: u32,
-        _variant: &'static str,
+        variant: &'static str,
         value: &T,
     ) -> Result<(), V::Error> {
+        self.visitor.variant(variant)?;
         value.serialize(self)
     }
 
@@ -217,9 +226,10 @@ impl<'a, V: LeafVisitor> Serializer for Leaves<'a, V> {
         self,
         _name: &'static str,
         _index: u32,
-        _variant: &'static str,
+        variant: &'static str,
         _length: usize,
     ) -> Result<Compound<'a, V>, V::Error> {
+        self.visitor.variant(variant)?;
         self.visitor.check_varying(Varying::Variant)?;
         Ok(self.compound())
     }
@@ -244,9 +254,10 @@ impl<'a, V: LeafVisitor> Serializer for Leaves<'a, V> {
         self,
         _name: &'static str,
         _index: u32,
-        _variant: &'static str,
+        variant: &'static str,
         _length: usize,
     ) -> Result<Compound<'a, V>, V::Error> {
+        self.visitor.variant(variant)?;
         self.visitor.check_varying(Varying::Variant)?;
         Ok(self.compound())
     }
@@ -292,6 +303,11 @@ macro_rules! fields {
                 value: &T,
             ) -> Result<(), V::Error> {
                 self.visit_child(Step::Field(name), value)
+            }
+
+            fn skip_field(&mut self, name: &'static str) -> Result<(), V::Error> {
+                self.visitor.skip(name);
+                Ok(())
             }
 
             fn end(self) -> Result<(), V::Error> {

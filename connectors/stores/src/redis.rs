@@ -2,8 +2,12 @@
 
 mod connection;
 mod errors;
+mod fence;
 mod lookup;
+mod names;
 mod sink;
+mod socket;
+mod sweep;
 
 pub use lookup::RedisLookup;
 pub use sink::RedisSink;
@@ -11,7 +15,6 @@ pub use sink::RedisSink;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use tidegate_connectors::Tls;
-use tidegate_connectors::format::fields;
 
 /// A table in Redis: its server, the prefix of its keys, and the form of its values.
 ///
@@ -97,18 +100,8 @@ impl Redis {
         self
     }
 
-    /// Returns the name of a key in JSON. Colons separate its parts.
-    fn name_of(&self, key: &[u8]) -> Result<String, String> {
-        let parts: Option<Vec<_>> = fields::split(key)?.into_iter().map(|part| part.text).collect();
-        let mut parts = parts
-            .ok_or_else(|| format!("its key {:.200} has a null", String::from_utf8_lossy(key)))?;
-
-        // Otherwise (`a:b`, `c`) and (`a`, `b:c`) would be one key.
-        if parts.len() > 1 {
-            for part in &mut parts {
-                *part = part.replace('\\', r"\\").replace(':', r"\:");
-            }
-        }
-        Ok(self.prefix.clone() + &parts.join(":"))
+    /// Returns the type of its keys, as `TYPE` names it.
+    fn key_type(&self) -> &'static str {
+        if self.format == RedisFormat::Hash { "hash" } else { "string" }
     }
 }

@@ -27,18 +27,30 @@ pub struct LockContext<'a> {
     operator: OperatorId,
     run: &'a JobRun,
     misses_checkpoint: bool,
+    is_mirror: bool,
 }
 
 impl<'a> LockContext<'a> {
     /// Creates the context for a sink of a job.
     pub fn new(job: &'a JobGraph, operator: OperatorId, run: &'a JobRun) -> Self {
-        LockContext { job, operator, run, misses_checkpoint: false }
+        LockContext { job, operator, run, misses_checkpoint: false, is_mirror: false }
     }
 
     /// Returns the context with another answer of [`LockContext::misses_checkpoint`].
     #[doc(hidden)]
     pub fn missing_checkpoint(&self, misses_checkpoint: bool) -> Self {
         LockContext { misses_checkpoint, ..*self }
+    }
+
+    /// Says whether the sink keeps a copy for a source that follows tables.
+    pub(crate) fn of_mirror(self, is_mirror: bool) -> Self {
+        LockContext { is_mirror, ..self }
+    }
+
+    /// Returns `true` if a source will ask for the [description](super::Sink::mirror) of the sink's table.
+    #[doc(hidden)]
+    pub fn is_mirror(&self) -> bool {
+        self.is_mirror
     }
 
     /// Returns `true` if the run was told to resume, and has found no checkpoint. If the sink's target has committed output,

@@ -1,6 +1,7 @@
 //! Jobs that follow a database: through PostgreSQL's log, and through a real Debezium. Each test has its own server.
 
 mod application;
+mod cache;
 mod connections;
 mod constraints;
 mod debezium;

@@ -1,11 +1,15 @@
-//! A table's copies in PostgreSQL and in Iceberg stay equal to it. `TIDEGATE_STEPS` sets the number of random events.
+//! A table's copies in PostgreSQL, Iceberg and Redis stay equal to it. `TIDEGATE_STEPS` sets the number of random events.
 
 use crate::lake::Lake;
 use crate::upserts::{apply, finish};
+use integration_tests::cluster::signal;
 use integration_tests::dice::{Dice, number};
 use integration_tests::processes::{Running, example};
+use integration_tests::redis::{Server, items_in};
 use integration_tests::shop::{ITEMS, Shop};
 use integration_tests::until;
+use rustix::process::Signal;
+use serde_json::json;
 use std::collections::BTreeMap;
 
 const MIRROR: &str = "mirror --table=t --into=@.t --roll-ms=300";
@@ -46,20 +50,21 @@ fn is_in_lake(lake: &Lake, shop: &Shop) -> bool {
 }
 
 #[test]
-fn random_events_with_kills_leave_both_copies_equal() {
+fn random_events_with_kills_leave_all_copies_equal() {
     let (Some(lake), Some(shop)) = (Lake::new(), Shop::on_version_18(0)) else { return };
+    let Some(cache) = Server::start("").map(|server| [server]) else { return };
     let steps = number("TIDEGATE_STEPS").unwrap_or(12);
     let mut dice = Dice::new("events");
     let mut request = 0;
     let mut counts = BTreeMap::<_, u32>::new();
     let job = |request: u64, dice: &mut Dice| {
-        lake.follower(
-            &shop,
-            &format!(
-                "{MIRROR} --owns --keep=5 --read-all={request} --parallelism={}",
-                1 + dice.below(3)
-            ),
-        )
+        let parallelism = 1 + dice.below(3);
+        let mode = ["", "--committed"][dice.below(2) as usize];
+        let options =
+            format!("--owns --keep=5 --read-all={request} --parallelism={parallelism} {mode}");
+        let mut command = lake.follower(&shop, &format!("{MIRROR} {options}"));
+        command.args(["--redis", &cache[0].url()]);
+        command
     };
 
     shop.sql(PARTITIONED);
@@ -91,16 +96,17 @@ fn random_events_with_kills_leave_both_copies_equal() {
         // A later reading would hide a difference, so the copies are compared often.
         if step % 4 == 0 || step == steps {
             finish(&shop, job(request, &mut dice));
-            assert!(
-                shop.is_mirrored("t") && is_in_lake(&lake, &shop),
-                "step {step}, {event}: {}",
-                shop.read("stderr")
-            );
+            let are_equal = [
+                shop.is_mirrored("t"),
+                is_in_lake(&lake, &shop),
+                items_in(&cache) == shop.items("t"),
+            ];
+            assert_eq!(are_equal, [true; 3], "step {step}, {event}");
         }
         running = shop.spawn(&mut job(request, &mut dice));
         shop.await_checkpoints(&mut running, dice.below(12));
     }
-    println!("both copies equal the table after {steps} events with kills: {counts:#?}");
+    println!("all three copies equal the table after {steps} events with kills: {counts:#?}");
 }
 
 fn happens(shop: &Shop, job: &mut Running, event: &str) -> bool {
@@ -109,6 +115,25 @@ fn happens(shop: &Shop, job: &mut Running, event: &str) -> bool {
         shop.await_confirmation(job);
     }
     shop.client().batch_execute(event).is_ok()
+}
+
+#[test]
+fn repairs_of_several_subtasks_leave_no_orphans() {
+    let (Some(lake), Some(shop)) = (Lake::new(), Shop::new(0)) else { return };
+    shop.sql(ITEMS);
+    let job = || lake.follower(&shop, &format!("{MIRROR} --owns --parallelism=3"));
+    finish(&shop, job());
+
+    let mut running = shop.spawn(job().arg("--savepoint-dir=savepoints"));
+    for _ in 0..6 {
+        shop.sql("TRUNCATE t; INSERT INTO t SELECT id, id FROM generate_series(1, 300) id");
+        shop.await_confirmation(&mut running);
+        shop.catch_up(&mut running);
+    }
+    signal(running.0.id().into(), Signal::TERM);
+    assert!(running.0.wait().unwrap().success());
+
+    assert_eq!(lake.python("show(orphans('@.t'))"), json!([]));
 }
 
 #[test]

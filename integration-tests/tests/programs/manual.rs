@@ -167,10 +167,11 @@ fn all_rust_blocks_are_compiled() {
 }
 
 #[test]
-fn the_store_of_the_manual_is_the_one_that_passes_the_suite() {
-    let read = |path| fs::read_to_string(root().join(path)).unwrap();
-    let file = read("integration-tests/tests/suite/folder_store.rs");
-
-    let (_header, code) = file.split_once("\n\n").unwrap();
-    assert!(read("docs/connectors/custom.md").contains(code));
+fn the_connectors_of_the_manual_are_those_that_pass_the_suite() {
+    let read = |path: &str| fs::read_to_string(root().join(path)).unwrap();
+    for (test, page) in [("folder_store", "custom"), ("stream_source", "custom-sources")] {
+        let file = read(&format!("integration-tests/tests/suite/{test}.rs"));
+        let (_header, code) = file.split_once("\n\n").unwrap();
+        assert!(read(&format!("docs/connectors/{page}.md")).contains(code), "{page}");
+    }
 }

@@ -153,6 +153,14 @@ fn a_batch_has_the_last_row_of_each_key_and_a_retry_only_the_unwritten_ones() {
 }
 
 #[test]
+fn a_store_that_can_not_sweep_can_not_own_its_table() {
+    let env = StreamEnv::with_parallelism(1);
+    env.source("numbers", Values::new([1_u8]))
+        .sink("memory", StoreSink::at_once(Memory::default()).owns_table());
+    assert_fails(env.execute("owned"), "remove .owns_table()");
+}
+
+#[test]
 fn a_committed_store_that_is_full_takes_a_checkpoint_early() {
     /// Each number is its own key, with 1 MB.
     struct Large(u8);

@@ -7,8 +7,10 @@ mod http;
 mod kafka;
 mod kit;
 mod lakes;
+mod logs;
 mod postgres;
 mod redis;
+mod stream_source;
 
 use std::fmt::Debug;
 use tidegate::prelude::*;

@@ -1,10 +1,10 @@
 //! Redis, with a server for each test. The other client is `redis-cli`.
 
-mod server;
+mod cluster;
 mod traps;
 
 use crate::{from_json, to_json};
-use server::Server;
+use integration_tests::redis::Server;
 use std::collections::HashMap;
 use tidegate::prelude::*;
 use tidegate::stores::{Redis, RedisFormat, RedisLookup, RedisSink};

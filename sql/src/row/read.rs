@@ -6,7 +6,7 @@ mod exact;
 #[cfg(test)]
 mod tests;
 
-use super::layout::{Column, KeyRow, Layout, Notation, Rules, TableRow, Typing};
+use super::layout::{Column, KeyRow, Layout, Notation, TableRow, Typing};
 use super::{Row, text};
 use cell::Cell;
 use serde::Deserialize;
@@ -15,7 +15,7 @@ use serde::de::{
 };
 use std::any::Any;
 use std::fmt;
-use std::sync::LazyLock;
+use std::marker::PhantomData;
 use tidegate_connectors::late_type::{LateType, STRUCT_NAME};
 
 impl<'de> Deserialize<'de> for TableRow {
@@ -34,13 +34,28 @@ fn read_record<'de, D: Deserializer<'de>, V: Visitor<'de>>(
     input: D,
     visitor: fn(&'static Layout) -> V,
 ) -> Result<V::Value, D::Error> {
-    static EMPTY: LazyLock<&Layout> = LazyLock::new(|| Layout::whole(&[], &Rules::default()));
-
     let description: &'static dyn Any = LateType::current().0;
     match description.downcast_ref::<Layout>() {
         Some(layout) => input.deserialize_struct(STRUCT_NAME, layout.names, visitor(layout)),
         // A connector only asks what kind of record this is.
-        None => input.deserialize_map(visitor(*EMPTY)),
+        None => input.deserialize_map(WithoutColumns(PhantomData)),
+    }
+}
+
+/// Refuses a record on a thread that doesn't know the columns of its table.
+struct WithoutColumns<T>(PhantomData<T>);
+
+impl<'de, T> Visitor<'de> for WithoutColumns<T> {
+    type Value = T;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a row")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, _: A) -> Result<T, A::Error> {
+        Err(Error::custom(
+            "this thread doesn't know the columns of a TableRow; send its bytes to the source or lookup, and read it there",
+        ))
     }
 }
 

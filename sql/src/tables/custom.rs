@@ -22,8 +22,8 @@ type IsEndless = dyn Fn(&DeclaredTable) -> bool + Send + Sync;
 
 /// A value of the option `connector`, for [`Sql::connector`](crate::Sql::connector).
 ///
-/// Its records are [`TableRow`]s, whose values have the forms of the format `json`. They know their columns only in the calls
-/// of a source or lookup, so deserialize them there, and not on another thread.
+/// Its records are [`TableRow`]s, whose values have the forms of the format `json`. They know their columns in the calls of
+/// a source or lookup, and in the future of an `AsyncSource`. On a thread of your own, deserializing one is an error.
 ///
 /// ```no_run
 /// use tidegate::prelude::*;
@@ -155,6 +155,7 @@ impl Connector {
                 LookupSettings::new()
             },
             on_error: OnError::Fail,
+            has_changes: false,
         }))
     }
 }
@@ -173,6 +174,7 @@ pub struct DeclaredTable {
     options: Options,
     lookups: LookupSettings,
     on_error: OnError,
+    has_changes: bool,
 }
 
 impl DeclaredTable {
@@ -194,6 +196,11 @@ impl DeclaredTable {
     /// Returns the script's policy for bad records, for a source or sink that takes one.
     pub fn on_error(&self) -> OnError {
         self.on_error.clone()
+    }
+
+    /// Returns `true` for the sink of a query that updates or deletes its rows. A store should then be `committed()`.
+    pub fn has_changes(&self) -> bool {
+        self.has_changes
     }
 
     /// Returns an option as it is written, with the values of its variables.
@@ -264,7 +271,8 @@ impl TableConnector for DeclaredTable {
 
     fn write(&self, writing: Writing<'_>) -> PlanResult<SinkHandle> {
         let (_, write) = self.writer().ok_or_else(|| writing.table.unwritable())?;
-        write(&self.with_policy(&writing.on_error), writing)
+        let table = self.with_policy(&writing.on_error);
+        write(&DeclaredTable { has_changes: writing.has_changes, ..table }, writing)
     }
 
     fn finder(&self, lookup: LookupTable) -> PlanResult<RowFinder> {

@@ -1,7 +1,8 @@
 //! The connector `redis`: it keeps the last row of each primary key, and looks rows up by that. Its options have Arroyo's names.
 
 use super::connector::{
-    Abilities, Declaration, Listed, OUTAGE_OPTIONS, Reads, TLS_OPTIONS, TableConnector, Writing,
+    Abilities, Declaration, Listed, MIRROR_OPTIONS, OUTAGE_OPTIONS, Reads, TLS_OPTIONS,
+    TableConnector, Writing,
 };
 use super::declared::declare_options;
 use super::format::{Format, Kind};
@@ -37,7 +38,7 @@ declare_options! { OPTIONS:
 
 pub const REDIS: Listed = Listed {
     name: "redis",
-    options: &[OPTIONS, TLS_OPTIONS, OUTAGE_OPTIONS, LOOKUP_OPTIONS],
+    options: &[OPTIONS, MIRROR_OPTIONS, TLS_OPTIONS, OUTAGE_OPTIONS, LOOKUP_OPTIONS],
     open: &open,
 };
 
@@ -52,6 +53,7 @@ struct Keys {
     columns: Vec<usize>,
     rules: Rules,
     waits: Option<bool>,
+    is_owned: bool,
     outage_timeout: Option<Duration>,
     lookups: LookupSettings,
 }
@@ -89,6 +91,7 @@ fn open(mut declared: Declaration<'_>) -> PlanResult<Box<dyn TableConnector>> {
         columns,
         rules: json.rules,
         waits: options.read(WAITS, Setting::flag)?,
+        is_owned: declared.owns_table()?,
         outage_timeout: declared.outage_timeout()?,
         lookups: settings_of(&mut declared)?,
     }))
@@ -129,6 +132,7 @@ impl TableConnector for Keys {
         let sink = self.sink.clone().changes().on_error(writing.on_error.clone());
         let sink = self.outage_timeout.into_iter().fold(sink, StoreSink::outage_timeout);
         let sink = if self.waits.unwrap_or(writing.has_changes) { sink.committed() } else { sink };
+        let sink = if self.is_owned { sink.owns_table() } else { sink };
         Ok(sink::upserts(writing, &self.columns, &self.rules).sink("sink", sink))
     }
 

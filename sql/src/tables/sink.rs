@@ -110,7 +110,9 @@ pub(super) fn upserts(
     rules: &Rules,
 ) -> DataStream<Change<TableRow, TableRow>> {
     let Writing { table, rows, skipped, .. } = writing;
-    let key = table.written_layout(&table.key, skipped, rules);
+    // Without its nulls, a key would have the parts of another one.
+    let key =
+        table.written_layout(&table.key, skipped, &Rules { omits_nulls: false, ..rules.clone() });
     let layout = table.written_layout(columns, skipped, rules);
 
     let changes = rows.map(move |change| Change {

@@ -1,10 +1,11 @@
-//! The rows that wait for their checkpoint, and the form in which that stores them.
+//! The rows and steps that wait for their checkpoint, and the form in which that stores them.
 
 use super::Row;
 use crate::kit::buffered_writer::RecordLimit;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use tidegate_engine::checkpoint::codec;
+use tidegate_engine::checkpoint::marks::Step;
 use tidegate_engine::error::Result;
 
 /// The memory of a row, besides its key and its value.
@@ -17,11 +18,40 @@ type Value = Option<Vec<u8>>;
 #[derive(Serialize, Deserialize)]
 enum Stored {
     First(HashMap<Vec<u8>, Value>),
+    /// Only while a source repairs the table, so that earlier versions can read all others.
+    InReading(Epoch),
 }
 
-/// The last row of each key since the last barrier.
-pub(super) struct Held {
+/// The work between two barriers.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Epoch {
     rows: HashMap<Vec<u8>, Value>,
+    /// The reading that has brought the rows.
+    pub reading: Option<u64>,
+    /// The steps that follow the rows, each with its reading.
+    pub steps: Vec<(Step, u64)>,
+}
+
+impl Epoch {
+    pub fn decode(committable: &[u8]) -> Result<Self> {
+        Ok(match codec::decode(committable)? {
+            Stored::First(rows) => Epoch { rows, ..Epoch::default() },
+            Stored::InReading(epoch) => epoch,
+        })
+    }
+
+    pub fn take_rows(&mut self) -> impl Iterator<Item = Row> + use<> {
+        std::mem::take(&mut self.rows).into_iter().map(|(key, value)| Row {
+            key,
+            is_deletion: value.is_none(),
+            value: value.unwrap_or_default(),
+        })
+    }
+}
+
+/// The last row of each key since the last barrier, and the steps of a reading.
+pub(super) struct Held {
+    epoch: Epoch,
     bytes: usize,
     /// The size of the committables that are not written yet.
     prepared_bytes: usize,
@@ -33,7 +63,7 @@ pub(super) struct Held {
 impl Held {
     pub fn new(budget: usize) -> Self {
         Held {
-            rows: HashMap::new(),
+            epoch: Epoch::default(),
             bytes: 0,
             prepared_bytes: 0,
             budget,
@@ -48,18 +78,39 @@ impl Held {
             let value = (!is_deletion).then_some(value);
 
             self.bytes += size(&value);
-            self.bytes -= self.rows.insert(key, value).as_ref().map_or(0, size);
+            self.bytes -= self.epoch.rows.insert(key, value).as_ref().map_or(0, size);
         }
         self.update_limit();
     }
 
-    /// Takes the rows as a committable, which is empty if there are none.
-    pub fn prepare(&mut self) -> Result<Vec<u8>> {
-        if self.rows.is_empty() {
-            return Ok(Vec::new());
-        }
+    /// Returns the reading that brings the present rows.
+    pub fn reading(&self) -> Option<u64> {
+        self.epoch.reading
+    }
 
-        let committable = codec::encode(&Stored::First(std::mem::take(&mut self.rows)))?;
+    pub fn mark(&mut self, step: Step, reading: u64) {
+        match step {
+            Step::Begin => self.epoch.reading = Some(reading),
+            // Each complete checkpoint commits all rows anyway.
+            Step::Flush => {}
+            Step::Sweep | Step::Close => self.epoch.steps.push((step, reading)),
+        }
+    }
+
+    /// Takes the epoch as a committable, which is empty if there is nothing to do.
+    pub fn prepare(&mut self) -> Result<Vec<u8>> {
+        let epoch = std::mem::take(&mut self.epoch);
+        self.epoch.reading =
+            epoch.reading.filter(|reading| !epoch.steps.contains(&(Step::Close, *reading)));
+
+        let stored = match epoch {
+            Epoch { ref rows, ref steps, .. } if rows.is_empty() && steps.is_empty() => {
+                return Ok(Vec::new());
+            }
+            Epoch { rows, reading: None, steps } if steps.is_empty() => Stored::First(rows),
+            epoch => Stored::InReading(epoch),
+        };
+        let committable = codec::encode(&stored)?;
         self.bytes = 0;
         self.prepared_bytes += committable.len();
         Ok(committable)
@@ -75,13 +126,4 @@ impl Held {
         let is_full = self.bytes + self.prepared_bytes > self.budget;
         self.limit.set(if is_full { 0 } else { u64::MAX });
     }
-}
-
-pub(super) fn rows_of(committable: &[u8]) -> Result<impl Iterator<Item = Row>> {
-    let Stored::First(rows) = codec::decode(committable)?;
-    Ok(rows.into_iter().map(|(key, value)| Row {
-        key,
-        is_deletion: value.is_none(),
-        value: value.unwrap_or_default(),
-    }))
 }

@@ -1,7 +1,7 @@
 //! The two halves of a subtask that writes to a store: its turns encode records, and a thread sends them.
 
 use super::batch::{Batch, Entry, Row, Version, keep_last_of_keys};
-use super::held::{Held, rows_of};
+use super::held::{Epoch, Held};
 use super::{Outcome, Store, StoreSink};
 use crate::kit::buffered_writer::{BufferedWriter, FillBuffer, ThreadBuffer};
 use crate::kit::connect::{Failure, Link};
@@ -12,6 +12,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 use tidegate_engine::build::OpenContext;
+use tidegate_engine::checkpoint::marks::Step;
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::metrics::{Counter, Descriptions};
 
@@ -23,9 +24,6 @@ const MAX_HELD_BYTES: u64 = 12 << 20;
 
 /// The copies of held rows that exist at once, on their way through a checkpoint to their commit.
 const HELD_COPIES: u64 = 5;
-
-/// The subtask in the versions of restored rows.
-const RECOVERY_SUBTASK: u32 = u32::MAX;
 
 const ACTION: &str = "write a record";
 
@@ -53,16 +51,25 @@ pub(super) fn open<T: 'static, S: Store<T>>(
         written: metrics.counter("rows"),
     };
     let budget = (context.buffer_budget() / HELD_COPIES).min(MAX_HELD_BYTES) as usize;
-    let held = (sink.is_committed && context.checkpointed()).then(|| Held::new(budget));
-    let limit = held.as_ref().map(|held| held.limit.clone());
-    let sender = BatchSender { link, version, answers, held, records: PhantomData };
+    let held = Held::new(budget);
+    let limit = held.limit.clone();
+    let sender = BatchSender {
+        link,
+        version,
+        answers,
+        held,
+        holds_rows: sink.is_committed && context.checkpointed(),
+        is_owned: sink.is_owned,
+        records: PhantomData,
+    };
     let thread = WriterThread::start(sender, context.waker())?;
 
     let encoder =
         RowEncoder { store: sink.store.clone(), entry: Entry { row: Row::default(), error: None } };
-    let writer =
-        BufferedWriter::new(encoder, thread).with_tap(context.record_tap()).interrupt_with(open);
-    let writer = limit.into_iter().fold(writer, BufferedWriter::limited_by);
+    let writer = BufferedWriter::new(encoder, thread)
+        .with_tap(context.record_tap())
+        .interrupt_with(open)
+        .limited_by(limit);
 
     // Without held rows, a barrier only flushes. Such a sink may still resume from a checkpoint that has some.
     Ok(if context.checkpointed() { writer.with_two_phase(|_, _| {}) } else { writer })
@@ -72,17 +79,19 @@ pub(super) fn open<T: 'static, S: Store<T>>(
 pub(super) fn write_restored<T: 'static, S: Store<T>>(
     sink: &StoreSink<S>,
     uid: &str,
-    (name, token): (String, u64),
+    version: Version,
     committables: Vec<Vec<u8>>,
 ) -> Result {
     let mut sender = BatchSender {
         link: Link::new(&sink.store, sink.outage_timeout),
-        version: Version { sink: name, token, subtask: RECOVERY_SUBTASK, number: 0 },
+        version,
         answers: Answers {
             bad: BlockingBadRecords::for_recovery(&sink.on_error, ACTION, uid)?,
             written: Counter::default(),
         },
-        held: None,
+        held: Held::new(0),
+        holds_rows: false,
+        is_owned: sink.is_owned,
         records: PhantomData,
     };
 
@@ -123,13 +132,16 @@ struct BatchSender<T, S: Store<T>> {
     link: Link<S>,
     version: Version,
     answers: Answers,
-    /// `None` if rows are written at once.
-    held: Option<Held>,
+    held: Held,
+    /// `false` if rows are written at once.
+    holds_rows: bool,
+    is_owned: bool,
     records: PhantomData<fn(T)>,
 }
 
 impl<T: 'static, S: Store<T>> BatchSender<T, S> {
-    fn send(&mut self, rows: Vec<Row>) -> Result {
+    /// Writes rows, which a reading may have brought.
+    fn send(&mut self, rows: Vec<Row>, reading: Option<u64>) -> Result {
         if rows.is_empty() {
             return Ok(());
         }
@@ -141,10 +153,42 @@ impl<T: 'static, S: Store<T>> BatchSender<T, S> {
 
         self.link.retry("write rows", |link| {
             let sent = batch.clone();
-            let outcomes = link.call(move |store, connection| store.write(connection, &sent))?;
+            let outcomes = link.call(move |store, connection| {
+                // In the other order, a sweep could take a new row for an old one.
+                reading.map_or(Ok(()), |reading| store.note(connection, reading, sent.rows()))?;
+                store.write(connection, &sent)
+            })?;
             let reason = self.answers.apply(outcomes, &mut batch).map_err(Failure::Final)?;
             reason.map_or(Ok(()), |reason| Err(Error::external(reason).into()))
         })
+    }
+
+    fn take_step(&mut self, step: Step, reading: u64) -> Result {
+        match step {
+            Step::Begin => self.link.retry("begin a repair", |link| {
+                link.call(move |store, connection| store.note(connection, reading, &[]))
+            }),
+            // An upgrade may have given the table up. Its source then says what to do.
+            Step::Sweep if self.is_owned => self.sweep(reading),
+            Step::Sweep | Step::Flush => Ok(()),
+            Step::Close => self.link.retry("end a repair", |link| {
+                link.call(move |store, connection| store.forget(connection, reading))
+            }),
+        }
+    }
+
+    fn sweep(&mut self, reading: u64) -> Result {
+        self.version.number += 1;
+        loop {
+            self.link.client.pause(Duration::ZERO)?;
+            let is_done = self.link.retry("delete the keys that the source lacks", |link| {
+                let version = self.version.clone();
+                link.call(move |store, connection| store.sweep(connection, reading, &version))
+            })?;
+            if is_done {
+                return Ok(());
+            }
+        }
     }
 }
 
@@ -160,33 +204,42 @@ impl<T: 'static, S: Store<T>> BlockingWriter for BatchSender<T, S> {
         }
 
         keep_last_of_keys(&mut rows);
-        match &mut self.held {
-            Some(held) => held.add(rows),
-            None => self.send(rows)?,
+        if self.holds_rows {
+            self.held.add(rows);
+        } else {
+            self.send(rows, self.held.reading())?;
         }
         self.answers.bad.flush(&self.link.client)
     }
 
+    fn mark(&mut self, step: Step, reading: u64) -> Result {
+        self.held.mark(step, reading);
+        // The other steps wait for their checkpoint, before which other subtasks may still hold rows.
+        if step == Step::Begin { self.take_step(step, reading) } else { Ok(()) }
+    }
+
     fn prepare(&mut self) -> Result<Vec<u8>> {
-        self.held.as_mut().map_or(Ok(Vec::new()), Held::prepare)
+        self.held.prepare()
     }
 
     fn commit(&mut self, committable: Vec<u8>, _last: bool) -> Result {
+        let mut epoch = Epoch::decode(&committable)?;
         let mut rows = Vec::new();
         let mut bytes = 0;
-        for row in rows_of(&committable)? {
+        for row in epoch.take_rows() {
             bytes += row.key.len() + row.value.len();
             rows.push(row);
             if bytes >= BATCH_BYTES {
-                self.send(std::mem::take(&mut rows))?;
+                self.send(std::mem::take(&mut rows), epoch.reading)?;
                 bytes = 0;
             }
         }
-        self.send(rows)?;
+        self.send(rows, epoch.reading)?;
 
-        if let Some(held) = &mut self.held {
-            held.release(&committable);
+        for (step, reading) in epoch.steps {
+            self.take_step(step, reading)?;
         }
+        self.held.release(&committable);
         self.answers.bad.flush(&self.link.client)
     }
 

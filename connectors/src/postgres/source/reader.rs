@@ -230,9 +230,11 @@ impl<R> PostgresReader<R> {
 
     fn start(&mut self) -> Result {
         let Follower { database, position, repair, .. } = &mut self.follower;
-        if let Some((sink, _)) =
-            repair.readings.receivers.mirrors().next().filter(|_| !self.is_checkpointed)
-        {
+        let mirrors = repair.readings.receivers.mirrors();
+        let waiting = mirrors
+            .filter(|_| !self.is_checkpointed)
+            .find(|(_, mirror)| !mirror.needs_no_checkpoints);
+        if let Some((sink, _)) = waiting {
             return Err(database.settings.refuse(format_args!(
                 "only checkpoints tell which changes the sink '{}' has committed; set --checkpoint-dir",
                 sink.name

@@ -4,21 +4,16 @@
 
 use super::Redis;
 use super::errors::failure;
+use super::socket::Socket;
+use super::sweep::Scan;
 use redis::cluster_routing::Slot;
 use redis::{
-    Client, ClientTlsConfig, Cmd, ConnectionAddr, ConnectionInfo, IntoConnectionInfo, RedisResult,
-    TlsCertificates, Value,
+    Cmd, ConnectionAddr, ConnectionInfo, IntoConnectionInfo, RedisResult, ToRedisArgs, Value,
 };
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
-use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
-use tidegate_connectors::Tls;
 use tidegate_engine::error::{Error, Result};
-
-/// Redis answers in milliseconds. After this time, a new connection is the better hope.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A key that is being moved takes three. More mean that the nodes disagree.
 const MAX_ROUNDS: usize = 5;
@@ -30,13 +25,23 @@ pub(super) struct Request {
 }
 
 impl Request {
-    pub fn new(key: &str, command: &Cmd) -> Self {
+    pub fn new(key: impl AsRef<[u8]>, command: &Cmd) -> Self {
         Request { slot: Slot::for_key(key), packed: command.get_packed_command() }
+    }
+
+    /// Creates a command that has only a key.
+    pub fn about(name: &str, key: impl AsRef<str>) -> Self {
+        Request::new(key.as_ref(), redis::cmd(name).arg(key.as_ref()))
+    }
+
+    /// Creates a command with a key and one more argument.
+    pub fn of(name: &str, key: impl AsRef<str>, argument: impl ToRedisArgs) -> Self {
+        Request::new(key.as_ref(), redis::cmd(name).arg(key.as_ref()).arg(argument))
     }
 }
 
 /// The address of a node as a redirection names it; `None` for the node of the URL.
-type Node = Option<String>;
+pub(super) type Node = Option<String>;
 
 /// The next try of a request.
 struct Route {
@@ -48,9 +53,11 @@ struct Route {
 /// The connections of one subtask.
 pub struct Connection {
     first: ConnectionInfo,
-    nodes: HashMap<Node, redis::Connection>,
+    nodes: HashMap<Node, Socket>,
     /// The slots that the first node has redirected.
     owners: HashMap<Slot, String>,
+    /// The sweep that is under way. Another server would not know its cursor, so it ends with the connection.
+    pub(super) scan: Option<Scan>,
 }
 
 impl Connection {
@@ -67,9 +74,7 @@ impl Connection {
         for _ in 0..MAX_ROUNDS {
             for (node, routes) in std::mem::take(&mut open) {
                 let answered = exchange(self.node(redis, node.clone())?, requests, &routes)
-                    .map_err(|error| {
-                        failure(&node.unwrap_or_else(|| self.first.addr().to_string()), &error)
-                    })?;
+                    .map_err(|error| failure(&self.address_of(&node), &error))?;
 
                 for (Route { request, .. }, answer) in routes.into_iter().zip(answered) {
                     let Some((target, is_asking)) =
@@ -92,23 +97,38 @@ impl Connection {
         Ok(answers)
     }
 
-    /// Returns the answer to one request, unless that is an error.
-    pub(super) fn send_one(&mut self, redis: &Redis, request: Request) -> Result<Value> {
-        match self.send(redis, &[request])?.remove(0) {
-            Value::ServerError(error) => Err(redis.refusal(&error)),
-            answer => Ok(answer),
-        }
+    /// Returns the answer to each request, unless one is an error.
+    pub(super) fn send_all(&mut self, redis: &Redis, requests: &[Request]) -> Result<Vec<Value>> {
+        self.send(redis, requests)?.into_iter().map(|answer| redis.accept(answer)).collect()
     }
 
-    fn node(&mut self, redis: &Redis, node: Node) -> Result<&mut redis::Connection> {
-        let unknown = match self.nodes.entry(node) {
-            Entry::Occupied(known) => return Ok(known.into_mut()),
-            Entry::Vacant(unknown) => unknown,
-        };
+    /// Returns the answer to one request, unless that is an error.
+    pub(super) fn send_one(&mut self, redis: &Redis, request: Request) -> Result<Value> {
+        redis.accept(self.send(redis, &[request])?.remove(0))
+    }
 
+    /// Returns the answer of one node to a command without a key, unless that is an error.
+    pub(super) fn ask_node(&mut self, redis: &Redis, node: Node, command: &Cmd) -> Result<Value> {
+        let answer = self.node(redis, node.clone())?.ask(command);
+        redis.accept(answer.map_err(|error| failure(&self.address_of(&node), &error))?)
+    }
+
+    /// Returns the nodes that it has asked so far.
+    pub(super) fn known_nodes(&self) -> Vec<Node> {
+        self.nodes.keys().cloned().collect()
+    }
+
+    fn node(&mut self, redis: &Redis, node: Node) -> Result<&mut Socket> {
+        let address = self.address_of(&node);
+        Ok(match self.nodes.entry(node) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(unknown) => unknown.insert(Socket::open(redis, &self.first, &address)?),
+        })
+    }
+
+    fn address_of(&self, node: &Node) -> ConnectionAddr {
         let mut address = self.first.addr().clone();
-        if let Some((new_host, new_port)) =
-            unknown.key().as_ref().and_then(|node| node.rsplit_once(':'))
+        if let Some((new_host, new_port)) = node.as_ref().and_then(|node| node.rsplit_once(':'))
             && let ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. } =
                 &mut address
         {
@@ -118,7 +138,7 @@ impl Connection {
             }
             *port = new_port.parse().unwrap_or(*port);
         }
-        Ok(unknown.insert(redis.open(self.first.clone().set_addr(address))?))
+        address
     }
 }
 
@@ -130,7 +150,7 @@ fn redirection(answer: &Value) -> Option<(String, bool)> {
 }
 
 fn exchange(
-    connection: &mut redis::Connection,
+    socket: &mut Socket,
     requests: &[Request],
     routes: &[Route],
 ) -> RedisResult<Vec<Value>> {
@@ -141,14 +161,14 @@ fn exchange(
         }
         pipeline.extend_from_slice(&requests[route.request].packed);
     }
-    connection.send_packed_command(&pipeline)?;
+    socket.send(&pipeline)?;
 
     let mut answers = Vec::new();
     for route in routes {
         if route.is_asking {
-            connection.recv_response()?;
+            socket.receive()?;
         }
-        answers.push(connection.recv_response()?);
+        answers.push(socket.receive()?);
     }
     Ok(answers)
 }
@@ -172,8 +192,12 @@ impl Redis {
         let mut last_error =
             Error::user("could not use Redis: its cluster has no URL; name at least one");
         for (index, first) in in_turn.take(servers.len()) {
-            let mut connection =
-                Connection { first: first.clone(), nodes: HashMap::new(), owners: HashMap::new() };
+            let mut connection = Connection {
+                first: first.clone(),
+                nodes: HashMap::new(),
+                owners: HashMap::new(),
+                scan: None,
+            };
             match probe(&mut connection) {
                 Ok(()) => {
                     self.last_good.store(index, Relaxed);
@@ -200,47 +224,17 @@ impl Redis {
         if let Some(password) = &self.password {
             login = login.set_password(password);
         }
-        // Without any password, the library would silently act as the default user.
+        // Without any password, the connection would silently be that of the default user.
         if login.username().is_some() && login.password().is_none() {
             login = login.set_password("");
         }
         Ok(server.set_redis_settings(login))
     }
 
-    fn open(&self, server: ConnectionInfo) -> Result<redis::Connection> {
-        // An error means that a provider is installed already, and any is good.
-        #[allow(deprecated, reason = "the successor of ring needs cmake")]
-        drop(rustls::crypto::ring::default_provider().install_default());
-        let server =
-            server.set_tcp_settings(redis::io::tcp::TcpSettings::default().set_nodelay(true));
-        let address = server.addr().to_string();
-        let client = match &self.tls {
-            Some(tls) => Client::build_with_tls(server, self.certificates(tls)?),
-            None => Client::open(server),
-        };
-
-        let opened = client.and_then(|client| {
-            let connection = client.get_connection_with_timeout(ANSWER_TIMEOUT)?;
-            connection.set_read_timeout(Some(ANSWER_TIMEOUT))?;
-            connection.set_write_timeout(Some(ANSWER_TIMEOUT))?;
-            Ok(connection)
-        });
-        opened.map_err(|error| failure(&address, &error))
-    }
-
-    fn certificates(&self, tls: &Tls) -> Result<TlsCertificates> {
-        let read = |path: &Path| {
-            std::fs::read(path).map_err(|error| {
-                self.mistake(format_args!("{}: {error}", path.display()), "check the path")
-            })
-        };
-
-        let client_tls = match tls.certificate_files() {
-            Some((certificate, key)) => {
-                Some(ClientTlsConfig { client_cert: read(certificate)?, client_key: read(key)? })
-            }
-            None => None,
-        };
-        Ok(TlsCertificates { client_tls, root_cert: tls.authority_file().map(read).transpose()? })
+    /// Returns the table without its server, which may move.
+    pub(super) fn target(&self) -> String {
+        let first = self.urls.first().and_then(|url| self.parse(url).ok());
+        let database = first.map_or(0, |url| url.redis_settings().db());
+        format!("'{}' as {:?} in the database {database}", self.prefix, self.format)
     }
 }

@@ -1,9 +1,9 @@
 //! Tells an outage of Redis from a mistake, and words both.
 
 use super::Redis;
-use redis::{ErrorKind, RedisError, ServerError};
+use redis::{ConnectionAddr, RedisError, ServerError, Value};
 use std::fmt::Display;
-use tidegate_engine::error::Error;
+use tidegate_engine::error::{Error, Result};
 
 /// The codes of a server that is full, starts, is busy, or is not the primary at present.
 const OUTAGES: [&str; 9] = [
@@ -23,12 +23,8 @@ pub(super) fn is_outage(error: &ServerError) -> bool {
     // Redis 6 wraps the errors of a script in its own.
     let details = error.details().unwrap_or_default();
     let has_code = |code: &&str| error.code() == *code || details.contains(&format!(" -{code} "));
-    OUTAGES.iter().any(has_code) || is_crowded(details)
-}
-
-/// Returns `true` if the server has no room for another connection. That has no code.
-fn is_crowded(message: &str) -> bool {
-    message.contains("max number of clients")
+    // A server without room for another connection has no code for that.
+    OUTAGES.iter().any(has_code) || details.contains("max number of clients")
 }
 
 pub(super) fn reason_of(error: &ServerError) -> String {
@@ -51,39 +47,57 @@ impl Redis {
         Error::external(message(&self.address(), reason, "check the server"))
     }
 
+    /// Returns an answer, unless it is an error.
+    pub(super) fn accept(&self, answer: Value) -> Result<Value> {
+        match answer {
+            Value::ServerError(error) => Err(self.refusal(&error)),
+            answer => Ok(answer),
+        }
+    }
+
     /// Explains an error that the server has answered.
     pub(super) fn refusal(&self, error: &ServerError) -> Error {
         let reason = reason_of(error);
         match error.code() {
             _ if is_outage(error) => self.outage(reason),
-            "FENCED" => Error::fenced(message(&self.address(), reason, "run each job only once at a time")),
-            "NOAUTH" => self.mistake(reason, "set the password"),
-            "ASK" | "CROSSSLOT" | "MOVED" => {
-                self.mistake(reason, "name the server as a node of a cluster")
+            "FENCED" => {
+                Error::fenced(message(&self.address(), reason, "run each job only once at a time"))
             }
-            _ => self.mistake(
-                reason,
-                "check the user's rights for the prefix, and a sink's for EVAL and for the keys 'tidegate:*'",
-            ),
+            code => self.mistake(&reason, advice_for(code, &reason.to_lowercase())),
         }
     }
 }
 
-/// Explains a failure of the connection to one node.
-pub(super) fn failure(node: &str, error: &RedisError) -> Error {
-    match error.kind() {
-        ErrorKind::Io if error.is_timeout() => {
-            Error::external(message(node, "it does not answer", "check the server"))
+/// Returns the remedy for an error. Many have only the code `ERR`, so their words must tell.
+fn advice_for(code: &str, words: &str) -> &'static str {
+    let has_any = |phrases: &[&str]| phrases.iter().any(|phrase| words.contains(phrase));
+    let is_unknown = |commands: &[&str]| {
+        let named = words.strip_prefix("err unknown command ").unwrap_or_default();
+        commands.iter().any(|command| named.trim_start_matches(['\'', '`']).starts_with(command))
+    };
+
+    match code {
+        "NOAUTH" => "set the password",
+        "ASK" | "CROSSSLOT" | "MOVED" => "name the server as a node of a cluster",
+        _ if code == "NOPERM" || has_any(&["user executing the script", "acl failure"]) => {
+            "check the user's rights for the prefix, and a sink's for EVAL and for the keys 'tidegate:*'"
         }
-        ErrorKind::Io | ErrorKind::Parse => {
-            Error::external(message(node, error, "check the server, its address and its TLS"))
+        _ if is_unknown(&["type", "get", "hgetall", "select"]) => {
+            "if this is a Sentinel, name the primary instead"
         }
-        _ if is_crowded(&error.to_string()) => {
-            Error::external(message(node, error, "raise its maxclients"))
-        }
-        ErrorKind::AuthenticationFailed => {
-            Error::user(message(node, error, "check the user and the password"))
-        }
-        _ => Error::user(message(node, error, "check the URL")),
+        _ if is_unknown(&["eval"]) => "the sink needs a server that runs scripts",
+        _ if has_any(&["password"]) || is_unknown(&["auth"]) => "check the user and the password",
+        _ if has_any(&["db index", "select is not allowed"]) => "check the database in the URL",
+        _ if has_any(&["invalid bulk length"]) => "raise the server's proto-max-bulk-len",
+        _ => "check the server",
     }
+}
+
+/// Explains a failure of the connection to one node.
+pub(super) fn failure(node: &ConnectionAddr, error: &RedisError) -> Error {
+    let node = node.to_string();
+    if error.is_timeout() {
+        return Error::external(message(&node, "it does not answer", "check the server"));
+    }
+    Error::external(message(&node, error, "check the server, its address and its TLS"))
 }

@@ -1,13 +1,14 @@
 //! Reads the keys of a lookup with one pipeline.
 
 use super::connection::{Connection, Request};
+use super::names::SEPARATOR;
 use super::{Redis, RedisFormat};
 use redis::Value;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
-use tidegate_connectors::format::fields::{FieldReader, read_json, write_json};
+use tidegate_connectors::format::fields::{FieldReader, check_key, read_json, write_json};
 use tidegate_connectors::kit::{Connect, Found, Lookup};
 use tidegate_engine::error::Result;
 
@@ -48,8 +49,7 @@ impl<K, T> RedisLookup<K, T> {
         keys: impl Iterator<Item = &'a String>,
     ) -> Result<Vec<Value>> {
         let command = if self.redis.format == RedisFormat::Hash { "HGETALL" } else { "GET" };
-        let requests: Vec<_> =
-            keys.map(|key| Request::new(key, redis::cmd(command).arg(key))).collect();
+        let requests: Vec<_> = keys.map(|key| Request::about(command, key)).collect();
 
         let answers =
             connection.send(&self.redis, &requests)?.into_iter().map(|answer| match answer {
@@ -63,11 +63,14 @@ impl<K, T> RedisLookup<K, T> {
 }
 
 impl<K: Serialize, T: DeserializeOwned> RedisLookup<K, T> {
-    /// Returns `None` for a key that no sink could write, such as a null.
-    fn name_of(&self, key: &K) -> Option<String> {
+    /// Returns `None` for a key that no sink could write, such as a null. One that could find the row of another is invalid.
+    fn name_of(&self, key: &K) -> Option<Result<String, Found<T>>> {
         let mut json = Vec::new();
         write_json(key, &mut json).ok()?;
-        self.redis.name_of(&json).ok()
+        let name = self.redis.name_of(&json).ok()?;
+
+        let checked = check_key(key, &json, SEPARATOR);
+        Some(checked.map(|()| name).map_err(|reason| Found::Invalid { reason, raw: json }))
     }
 
     fn read(&self, value: &Value, reader: &FieldReader<T>) -> Option<Result<T, String>> {
@@ -134,11 +137,15 @@ where
     type Row = T;
 
     fn find(&self, connection: &mut Connection, keys: &[K]) -> Result<Vec<Found<T>>> {
-        let names: Vec<_> = keys
-            .iter()
-            .enumerate()
-            .filter_map(|(index, key)| Some((index, self.name_of(key)?)))
-            .collect();
+        let mut names = Vec::new();
+        let mut invalid = Vec::new();
+        for (index, key) in keys.iter().enumerate() {
+            match self.name_of(key) {
+                Some(Ok(name)) => names.push((index, name)),
+                Some(Err(refusal)) => invalid.push(refusal),
+                None => {}
+            }
+        }
         let values = self.fetch(connection, names.iter().map(|(_, name)| name))?;
 
         let reader = FieldReader::default();
@@ -151,6 +158,6 @@ where
                 },
             })
         });
-        Ok(found.collect())
+        Ok(found.chain(invalid).collect())
     }
 }

@@ -2,11 +2,14 @@
 
 use super::connection::{Connection, Request};
 use super::errors::{is_outage, reason_of};
+use super::fence::{Fence, call_of};
+use super::names::{RecentNames, SEPARATOR};
 use super::{Redis, RedisFormat};
 use redis::Value;
 use serde::Serialize;
 use std::time::{Duration, UNIX_EPOCH};
-use tidegate_connectors::format::fields::{self, Field, write_json};
+use tidegate_connectors::format::fields::{self, Field, check_key, write_json};
+use tidegate_connectors::kit::store::Version;
 use tidegate_connectors::kit::{Batch, Connect, Outcome, Row, Store, StoreSink};
 use tidegate_engine::change::Change;
 use tidegate_engine::error::Result;
@@ -14,10 +17,9 @@ use tidegate_engine::error::Result;
 /// Takes the type of the keys, their time to live, and for each key the number of its values and those. Returns for each key
 /// its type if that is wrong, and otherwise nil.
 const WRITE: &str = include_str!("write.lua");
-const FENCE_AND_WRITE: &str = concat!(include_str!("fence.lua"), include_str!("write.lua"));
 
-/// The key with a sink's token is removed after a week without writes. No replaced run sleeps that long.
-const FENCE_SECONDS: u64 = 7 * 24 * 60 * 60;
+/// No server can be set to refuse a text of this size.
+const ACCEPTED_BYTES: usize = 1 << 20;
 
 /// Redis refuses an expiry that overflows its clock. This is over 8,000 years.
 const MAX_TTL_MILLIS: u128 = 1 << 48;
@@ -68,7 +70,7 @@ impl RedisSink {
         key: impl Fn(&T) -> K + Send + Sync + 'static,
     ) -> StoreSink<impl Store<T>> {
         let encode = move |record: &T, row: &mut Row| encode(&key(record), Some(record), row);
-        StoreSink::at_once(Encoding { sink: self, encode })
+        StoreSink::at_once(Encoding { sink: self, encode, recent: RecentNames::new() })
     }
 
     /// Stores the new row of each change under its key, or deletes that.
@@ -77,7 +79,7 @@ impl RedisSink {
     ) -> StoreSink<impl Store<Change<K, T>>> {
         let encode =
             |change: &Change<K, T>, row: &mut Row| encode(&change.key, change.after.as_ref(), row);
-        StoreSink::at_once(Encoding { sink: self, encode })
+        StoreSink::at_once(Encoding { sink: self, encode, recent: RecentNames::new() })
     }
 
     fn prepare(&self, row: &Row) -> Result<Write, String> {
@@ -95,27 +97,36 @@ impl RedisSink {
         Ok(Write { key: self.redis.name_of(&row.key)?, values })
     }
 
-    fn request(&self, writes: &[&Write], fence: Option<&Fence>) -> Request {
-        let mut keys: Vec<_> = writes.iter().map(|write| &write.key).collect();
-        keys.extend(fence.map(|fence| &fence.key));
+    /// Fails for a row with a text above the server's `proto-max-bulk-len`, at which it would close the connection.
+    fn check_length(
+        &self,
+        connection: &mut Connection,
+        write: Write,
+    ) -> Result<Result<Write, String>> {
+        let longest = write.values.iter().map(Vec::len).fold(write.key.len(), usize::max);
+        if longest <= ACCEPTED_BYTES {
+            return Ok(Ok(write));
+        }
 
-        let mut command = redis::cmd("EVAL");
-        command
-            .arg(if fence.is_some() { FENCE_AND_WRITE } else { WRITE })
-            .arg(keys.len())
-            .arg(&keys);
-        command.arg(self.key_type()).arg(self.ttl_millis);
-        for write in writes {
-            command.arg(write.values.len()).arg(&write.values);
-        }
-        if let Some(Fence { token, subtask, number, .. }) = fence {
-            command.arg(token).arg(subtask).arg(number).arg(FENCE_SECONDS);
-        }
-        Request::new(keys[0], &command)
+        // The offset of a bit has the same limit, and this question needs no right to the server's settings.
+        let probe = Request::of("GETBIT", &self.redis.prefix, (longest - 1) * 8);
+        Ok(match connection.send(&self.redis, &[probe])?.remove(0) {
+            Value::ServerError(error) if reason_of(&error).contains("bit offset") => Err(format!(
+                "its key '{:.200}' has a text of {longest} bytes, which is above the proto-max-bulk-len of Redis",
+                write.key
+            )),
+            _ => Ok(write),
+        })
     }
 
-    fn key_type(&self) -> &'static str {
-        if self.redis.format == RedisFormat::Hash { "hash" } else { "string" }
+    fn request(&self, writes: &[&Write], fence: Option<&Fence>) -> Request {
+        let keys = writes.iter().map(|write| write.key.as_bytes()).collect();
+        call_of(WRITE, keys, fence, |command| {
+            command.arg(self.redis.key_type()).arg(self.ttl_millis);
+            for write in writes {
+                command.arg(write.values.len()).arg(&write.values);
+            }
+        })
     }
 
     /// Returns the script's answer for each key.
@@ -144,7 +155,7 @@ impl RedisSink {
             Some(Value::BulkString(found)) => Ok(Outcome::Rejected(format!(
                 "its key '{key:.200}' in Redis is a {}, not a {} (WRONGTYPE)",
                 String::from_utf8_lossy(&found),
-                self.key_type()
+                self.redis.key_type()
             ))),
             Some(Value::ServerError(error)) if is_outage(&error) => {
                 Ok(Outcome::Again(reason_of(&error)))
@@ -163,20 +174,6 @@ struct Write {
     values: Vec<Vec<u8>>,
 }
 
-/// The version of a batch, and the key that has the newest ones of its sink.
-struct Fence {
-    key: String,
-    token: u64,
-    subtask: u32,
-    number: u64,
-}
-
-impl Fence {
-    fn of(sink: &str) -> Self {
-        Fence { key: format!("tidegate:{sink}"), token: 0, subtask: 0, number: 0 }
-    }
-}
-
 /// Writes key and record as JSON, which allocates nothing. The thread takes them apart.
 fn encode(
     key: &impl Serialize,
@@ -184,7 +181,7 @@ fn encode(
     row: &mut Row,
 ) -> Result<(), String> {
     row.is_deletion = record.is_none();
-    let of_key = write_json(key, &mut row.key);
+    let of_key = write_json(key, &mut row.key).and_then(|()| check_key(key, &row.key, SEPARATOR));
     record.map_or(Ok(()), |record| write_json(record, &mut row.value)).and(of_key)
 }
 
@@ -203,6 +200,7 @@ fn hash_of(fields: Vec<Field>) -> Result<Vec<Vec<u8>>, String> {
 struct Encoding<F> {
     sink: RedisSink,
     encode: F,
+    recent: RecentNames,
 }
 
 impl<F: Send + Sync + 'static> Connect for Encoding<F> {
@@ -215,7 +213,7 @@ impl<F: Send + Sync + 'static> Connect for Encoding<F> {
 
     fn connect(&self) -> Result<Connection> {
         let redis = &self.sink.redis;
-        let probe = || Request::new(&redis.prefix, redis::cmd("TYPE").arg(&redis.prefix));
+        let probe = || Request::about("TYPE", &redis.prefix);
         redis.connect(|connection| connection.send_one(redis, probe()).map(drop))
     }
 }
@@ -233,17 +231,21 @@ impl<T, F: Fn(&T, &mut Row) -> Result<(), String> + Send + Sync + 'static> Store
     }
 
     fn write(&self, connection: &mut Connection, batch: &Batch) -> Result<Vec<Outcome>> {
-        let version = batch.version();
-        let fence = Fence {
-            token: version.token,
-            subtask: version.subtask,
-            number: version.number,
-            ..Fence::of(&version.sink)
-        };
-        let prepared: Vec<_> = batch.rows().iter().map(|row| self.sink.prepare(row)).collect();
+        let mut prepared = Vec::with_capacity(batch.rows().len());
+        for row in batch.rows() {
+            let write = self.sink.prepare(row);
+            prepared.push(
+                match write.and_then(|write| self.recent.add(&write.key, &row.key).map(|()| write))
+                {
+                    Ok(write) => self.sink.check_length(connection, write)?,
+                    rejected => rejected,
+                },
+            );
+        }
         let writes: Vec<_> = prepared.iter().flatten().collect();
 
-        let mut answers = self.sink.send(connection, &writes, &fence)?.into_iter();
+        let mut answers =
+            self.sink.send(connection, &writes, &Fence::of(batch.version()))?.into_iter();
         let outcomes = prepared.into_iter().map(|write| match write {
             Ok(write) => self.sink.outcome(&write.key, answers.next()),
             Err(reason) => Ok(Outcome::Rejected(reason)),
@@ -258,11 +260,8 @@ impl<T, F: Fn(&T, &mut Row) -> Result<(), String> + Send + Sync + 'static> Store
         }
 
         // An increment that was stuck in the network would fence its own run, so the token is read and then set.
-        let mut fence = Fence::of(sink);
-        let stored = connection.send_one(
-            redis,
-            Request::new(&fence.key, redis::cmd("HGET").arg(&fence.key).arg("token")),
-        )?;
+        let mut fence = Fence::of_sink(sink);
+        let stored = connection.send_one(redis, Request::of("HGET", &fence.key, "token"))?;
         let stored: u64 = redis::from_redis_value(stored).unwrap_or(0);
 
         // The clock keeps tokens rising when the server has lost its keys.
@@ -270,5 +269,32 @@ impl<T, F: Fn(&T, &mut Row) -> Result<(), String> + Send + Sync + 'static> Store
         fence.token = now.max(stored.saturating_add(1));
         self.sink.send(connection, &[], &fence)?;
         Ok(fence.token)
+    }
+
+    fn target(&self) -> Option<String> {
+        Some(self.sink.redis.target())
+    }
+
+    fn has_rows(&self, connection: &mut Connection) -> Result<bool> {
+        self.sink.redis.has_rows(connection)
+    }
+
+    fn check_ownership(&self) -> Result {
+        self.sink.redis.check_ownership()
+    }
+
+    fn note(&self, connection: &mut Connection, reading: u64, rows: &[Row]) -> Result {
+        let redis = &self.sink.redis;
+        let present = rows.iter().filter(|row| !row.is_deletion);
+        let keys: Vec<_> = present.flat_map(|row| redis.name_of(&row.key)).collect();
+        redis.note(connection, reading, &keys)
+    }
+
+    fn sweep(&self, connection: &mut Connection, reading: u64, version: &Version) -> Result<bool> {
+        self.sink.redis.sweep(connection, reading, &Fence::of(version))
+    }
+
+    fn forget(&self, connection: &mut Connection, reading: u64) -> Result {
+        self.sink.redis.forget(connection, reading)
     }
 }

@@ -1,12 +1,18 @@
 //! The behaviour of Redis that no other store has.
 
-use super::server::Server;
 use crate::assert_fails;
-use integration_tests::until;
+use integration_tests::processes::Running;
+use integration_tests::redis::Server;
+use integration_tests::{ports, until};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use tidegate::connectors::Tls;
+use std::io::Write;
+use std::net::TcpStream;
+use std::process::{Command, Stdio};
+use tidegate::connectors::{FunctionSource, SourceContext, SourceStatus, Tls};
 use tidegate::prelude::*;
 use tidegate::stores::{Redis, RedisFormat, RedisLookup, RedisSink};
+use tidegate::stream::Record;
 use tidegate::testing::connectors::PASSWORD;
 use tidegate::{RunningJob, testing};
 
@@ -20,11 +26,11 @@ fn start(sink: RedisSink, on_error: OnError, pairs: Value) -> Result<RunningJob>
     env.start("traps")
 }
 
-fn write(redis: &Redis, pairs: Value) -> Result<JobResult> {
+pub fn write(redis: &Redis, pairs: Value) -> Result<JobResult> {
     start(RedisSink::new(redis.clone()), OnError::Fail, pairs)?.wait()
 }
 
-fn look_up(redis: &Redis, keys: std::ops::Range<u64>) -> Result<Vec<u64>> {
+pub fn look_up(redis: &Redis, keys: std::ops::Range<u64>) -> Result<Vec<u64>> {
     let table = RedisLookup::<u64, u64>::new(redis.clone());
     let found = testing::run(1, |env| {
         env.source("keys", Values::new(keys)).lookup(table, |key| *key).filter_map(|(_, row)| row)
@@ -96,42 +102,6 @@ fn a_full_server_and_a_replica_are_outages() {
 }
 
 #[test]
-fn a_cluster_takes_and_finds_keys_while_a_slot_moves() {
-    let nodes: Option<Vec<_>> =
-        (0..3).map(|_| Server::start("--cluster-enabled yes --cluster-port NEXT_PORT")).collect();
-    let Some([old, new, stranger]) = nodes.as_deref() else { return };
-    old.ask("CLUSTER ADDSLOTSRANGE 8192 16383");
-    new.ask(&format!(
-        "CLUSTER ADDSLOTSRANGE 0 8191\nCLUSTER MEET 127.0.0.1 {} {}",
-        old.port,
-        old.port + 1
-    ));
-    until("the cluster is whole", || {
-        [old, new].iter().all(|node| node.ask("CLUSTER INFO").contains("state:ok"))
-    });
-
-    let slot = old.ask("CLUSTER KEYSLOT 1");
-    assert_eq!(
-        new.ask(&format!("CLUSTER SETSLOT {slot} IMPORTING {}", old.ask("CLUSTER MYID"))),
-        "OK"
-    );
-    assert_eq!(
-        old.ask(&format!("CLUSTER SETSLOT {slot} MIGRATING {}", new.ask("CLUSTER MYID"))),
-        "OK"
-    );
-
-    let cluster =
-        Redis::cluster([format!("redis://127.0.0.1:{}", new.port + 2), stranger.url(), new.url()]);
-    write(&cluster, (0..100).map(|key| json!([key, key])).collect()).unwrap();
-    assert_eq!(look_up(&cluster, 0..200), Ok((0..100).collect()));
-    assert_eq!(new.ask("ASKING\nGET 1"), "OK\n1");
-    assert_fails(
-        write(&Redis::url(new.url()), json!([[1, 1]])),
-        "name the server as a node of a cluster",
-    );
-}
-
-#[test]
 fn a_login_needs_both_certificates_and_the_documented_rights() {
     let folder = tempfile::tempdir().unwrap();
     let pem = folder.path().join("both.pem").display().to_string();
@@ -167,11 +137,107 @@ fn a_login_needs_both_certificates_and_the_documented_rights() {
     assert_fails(look_up(&Redis::url(server.address()), 0..1), "invalid URL of Redis");
 }
 
+/// Starts a server without a password, and returns it with its address.
+fn start_open(options: &[&str]) -> (Running, String) {
+    let port = ports::lease().to_string();
+    let mut command = Command::new("redis-server");
+    command.args(options).args(["--bind", "127.0.0.1", "--port", &port]).stdout(Stdio::null());
+
+    let server = Running(command.spawn().expect("it is installed"));
+    let address = format!("127.0.0.1:{port}");
+    until("it listens", || TcpStream::connect(&address).is_ok());
+    (server, address)
+}
+
 #[test]
-fn a_server_without_logins_does_not_echo_the_password() {
-    let Some(server) = Server::start("--rename-command HELLO GREET") else { return };
+fn only_missing_rights_get_advice_about_rights() {
+    let Some(server) = Server::start("--rename-command EVAL RUN") else { return };
+    assert_fails(write(&Redis::url(server.url()), json!([[1, 1]])), "a server that runs scripts");
+    assert_fails(look_up(&Redis::url(server.url() + "/99"), 0..1), "check the database in the URL");
 
-    let error = look_up(&Redis::url(server.url() + "?protocol=resp3"), 0..1).unwrap_err();
+    let settings = tempfile::NamedTempFile::new().unwrap();
+    let (_sentinel, address) = start_open(&[settings.path().to_str().unwrap(), "--sentinel"]);
+    let sentinel = Redis::url(format!("redis://{address}"));
+    assert_fails(write(&sentinel, json!([[1, 1]])), "Sentinel");
+    assert_fails(look_up(&sentinel, 0..1), "Sentinel");
 
-    assert!(!error.to_string().contains(PASSWORD), "{error}");
+    let (_open, address) = start_open(&["--save", "", "--rename-command", "AUTH", "GREET"]);
+    let error = look_up(&Redis::url(format!("redis://:{PASSWORD}@{address}")), 0..1).unwrap_err();
+    assert!(
+        error.message().contains("the password") && !error.message().contains(PASSWORD),
+        "{error}"
+    );
+}
+
+#[test]
+fn a_row_above_the_limit_of_the_server_is_a_bad_record() {
+    let Some(server) = Server::start("--proto-max-bulk-len 2097152") else { return };
+    let texts = Redis::url(server.url()).format(RedisFormat::Text);
+    let pairs = json!([[1, "a".repeat(2 << 20)], [2, "b".repeat((2 << 20) + 1)], [3, "c"]]);
+
+    let result = start(RedisSink::new(texts.clone()), OnError::Skip, pairs.clone()).unwrap().wait();
+
+    assert_eq!(result.map(|result| result.dead_letters()), Ok(1));
+    assert_eq!(server.ask("STRLEN 1\nEXISTS 2\nGET 3"), "2097152\n0\nc");
+    assert_fails(write(&texts, pairs), "its key '2' has a text of 2097153 bytes");
+}
+
+#[test]
+fn a_busy_server_is_an_outage_in_any_database() {
+    let Some(server) = Server::start("--busy-reply-threshold 1") else { return };
+    let (release, released) = crossbeam_channel::bounded(1);
+    let keys = FunctionSource::new(move |context: &mut SourceContext<u64>| {
+        context.collect(released.recv().unwrap_or_default());
+        Ok(SourceStatus::Done)
+    });
+    let env = StreamEnv::with_parallelism(1);
+    env.source("keys", keys)
+        .sink("redis", RedisSink::url(server.url() + "/1").key(|key: &u64| *key));
+    let job = env.start("busy").unwrap();
+    until("it has taken over", || server.ask("SELECT 1\nDBSIZE") == "OK\n1");
+
+    let mut looping = TcpStream::connect(server.address()).unwrap();
+    write!(looping, "AUTH {PASSWORD}\r\nEVAL \"while true do end\" 0\r\n").unwrap();
+    until("it is busy", || server.ask("PING").starts_with("BUSY"));
+    release.send(7).unwrap();
+    let has_waited = || job.stats().snapshot().iter().any(|subtask| subtask.silence_ms > 0);
+    until("the job waits or ends", || job.ended() || has_waited());
+
+    server.ask("SCRIPT KILL");
+    job.wait().unwrap();
+    assert_eq!(server.ask("SELECT 1\nGET 7"), "OK\n7");
+}
+
+#[test]
+fn keys_that_could_share_a_name_are_bad_records() {
+    #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+    enum Owner {
+        User(u8),
+        Team(u8),
+    }
+
+    fn rejected<K: Record + Clone + Sync>(server: &Server, keys: Vec<K>) -> Result<u64> {
+        let sink = RedisSink::url(server.url()).key(K::clone).on_error(OnError::Skip);
+        let env = StreamEnv::with_parallelism(1);
+        env.source("keys", Values::new(keys)).sink("redis", sink);
+        Ok(env.execute("keys")?.dead_letters())
+    }
+
+    let Some(server) = Server::start("") else { return };
+    let texts = |texts: &[&str]| texts.iter().map(|text| text.to_string()).collect::<Vec<_>>();
+    assert_eq!(rejected(&server, vec![Owner::User(7), Owner::Team(7)]), Ok(2));
+    assert_eq!(rejected(&server, vec![texts(&["a", "b"]), texts(&["a:b"])]), Ok(1));
+    assert_eq!(
+        rejected(&server, vec![json!(7), json!("7"), json!({ "id": 7 }), json!(7.5)]),
+        Ok(2)
+    );
+    assert_eq!(server.ask("MGET a:b 7"), "[\"a\",\"b\"]\n7");
+
+    let owners = RedisLookup::<Owner, u8>::url(server.url());
+    let found = testing::run(1, |env| {
+        env.source("keys", Values::new([Owner::Team(7)]))
+            .lookup(owners, Owner::clone)
+            .map(|(_, row)| row)
+    });
+    assert_fails(found.map(|found| found.values()), "lacks the variant 'Team'");
 }

@@ -2,7 +2,11 @@
 
 use crate::{Connector, OptionKind, Sql, TableOption, TableRow};
 use serde_json::{Value, json};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use tidegate::connectors::format::fields::read_json;
 use tidegate::connectors::kit::{Connect, Found, Lookup};
+use tidegate::connectors::{AsyncSource, AsyncSourceContext};
 use tidegate::prelude::*;
 use tidegate::testing::TempDir;
 
@@ -119,4 +123,52 @@ fn options_and_abilities_are_checked() {
             .unwrap_err();
         assert!(error.to_string().contains(words), "{error}");
     }
+}
+
+/// Runs a query over the row `(1, 'a')`, which the future of a source reads with `read`. Returns what its sink learns and gets.
+fn run_async<F: Future<Output = Result<TableRow, String>> + 'static>(
+    read: fn(&'static [u8]) -> F,
+    query: &str,
+) -> Result<Value> {
+    let changes = Collect::new();
+    let has_changes = Arc::new(AtomicBool::new(false));
+    let (sink, learned) = (changes.clone(), has_changes.clone());
+    let future = Connector::new("future")
+        .source(move |_| {
+            Ok(AsyncSource::new(move |mut context: AsyncSourceContext<TableRow>| async move {
+                context.collect(read(br#"{"id": 1, "v": "a"}"#).await?).await;
+                Ok::<(), String>(())
+            }))
+        })
+        .upsert_sink(move |table| {
+            learned.store(table.has_changes(), SeqCst);
+            Ok(sink.clone())
+        });
+
+    let env = StreamEnv::with_parallelism(1);
+    Sql::new(&env).connector(future).execute(&format!(
+        "CREATE TABLE i (id BIGINT, v STRING) WITH ('connector' = 'future');
+         CREATE TABLE o (id BIGINT, v STRING PRIMARY KEY) WITH ('connector' = 'future'); INSERT INTO o {query}"
+    ))?;
+    env.execute("future")?;
+    Ok(json!([has_changes.load(SeqCst), changes.values().pop().map(|change| change.after)]))
+}
+
+#[test]
+fn the_future_of_a_source_knows_the_columns_and_a_thread_of_its_own_does_not() {
+    let row = json!({ "id": 1, "v": "a" });
+    let in_future = |json| async move { read_json(json) };
+    assert_eq!(run_async(in_future, "SELECT * FROM i"), Ok(json!([false, row])));
+    assert_eq!(
+        run_async(in_future, "SELECT count(*), v FROM i GROUP BY v"),
+        Ok(json!([true, row]))
+    );
+
+    let in_pool =
+        |json| async move { tokio::task::spawn_blocking(|| read_json(json)).await.unwrap() };
+    assert_eq!(run_async(in_pool, "SELECT * FROM i"), Ok(json!([false, row])));
+
+    let in_thread = |json| async move { std::thread::spawn(|| read_json(json)).join().unwrap() };
+    let error = run_async(in_thread, "SELECT * FROM i").unwrap_err();
+    assert!(error.message().contains("doesn't know the columns"), "{error}");
 }

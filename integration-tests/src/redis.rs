@@ -1,13 +1,18 @@
 //! A `redis-server` of one test.
 
-use integration_tests::processes::Running;
-use integration_tests::this_test::skip;
-use integration_tests::{ports, until};
+use crate::processes::Running;
+use crate::this_test::skip;
+use crate::{ports, until};
+use serde_json::Value;
 use std::fs::{self, File};
 use std::process::{Command, Stdio};
 use tidegate::testing::TempDir;
 use tidegate::testing::connectors::PASSWORD;
 
+/// The options of a server that can join a cluster.
+pub const CLUSTER_NODE: &str = "--cluster-enabled yes --cluster-port NEXT_PORT";
+
+/// The server. All methods panic if it fails.
 pub struct Server {
     /// The next ports are its own, too.
     pub port: u16,
@@ -16,6 +21,7 @@ pub struct Server {
     folder: TempDir,
 }
 
+#[allow(clippy::missing_panics_doc, reason = "the type says it once")]
 impl Server {
     /// Starts a server with more options, in which `NEXT_PORT` stands for that.
     pub fn start(options: &str) -> Option<Self> {
@@ -38,6 +44,23 @@ impl Server {
         Some(server)
     }
 
+    /// Starts a cluster of two nodes. The first has the upper half of the slots, with that of the key `1`.
+    pub fn cluster(options: &str) -> Option<[Self; 2]> {
+        let start = || Server::start(&format!("{CLUSTER_NODE} {options}"));
+        let [upper, lower] = [start()?, start()?];
+
+        upper.ask("CLUSTER ADDSLOTSRANGE 8192 16383");
+        lower.ask(&format!(
+            "CLUSTER ADDSLOTSRANGE 0 8191\nCLUSTER MEET 127.0.0.1 {} {}",
+            upper.port,
+            upper.port + 1
+        ));
+        until("the cluster is whole", || {
+            [&upper, &lower].iter().all(|node| node.ask("CLUSTER INFO").contains("state:ok"))
+        });
+        Some([upper, lower])
+    }
+
     /// Kills the server, and starts it with the data in its log.
     pub fn restart(&mut self) {
         self.process = None;
@@ -45,10 +68,12 @@ impl Server {
         until("Redis answers", || self.ask("PING") == "PONG");
     }
 
+    /// Returns its `host:port`.
     pub fn address(&self) -> String {
         format!("127.0.0.1:{}", self.port)
     }
 
+    /// Returns its URL, with the password.
     pub fn url(&self) -> String {
         format!("redis://:{PASSWORD}@{}", self.address())
     }
@@ -66,4 +91,25 @@ impl Server {
         let output = client.stdin(input).output().expect("it is installed");
         String::from_utf8_lossy(&output.stdout).trim().to_owned()
     }
+}
+
+/// Returns the rows that `shop_changes mirror --redis` has written to some servers, in the form of `Shop::items`.
+///
+/// # Panics
+///
+/// Panics if a value is no JSON.
+pub fn items_in(servers: &[Server]) -> String {
+    let mut rows: Vec<Value> = Vec::new();
+    for server in servers {
+        let reads: String =
+            server.ask("KEYS item:*").lines().map(|key| format!("GET {key}\n")).collect();
+        let values = server.ask(&reads);
+        let present = values.lines().filter(|line| !line.is_empty());
+        rows.extend(present.map(|line| line.parse::<Value>().expect("it is JSON")));
+    }
+    rows.sort_by_key(|row| row["id"].as_i64());
+
+    let values = rows.iter().flat_map(|row| ["id", "n", "note"].map(|name| &row[name]));
+    let texts = values.map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned));
+    texts.collect::<Vec<_>>().join(" ")
 }
