@@ -62,6 +62,14 @@ fn a_hash_is_replaced_on_the_node_that_gives_it_away() {
 fn hashes_keep_their_last_rows_while_the_cluster_is_resharded() {
     const KEYS: u64 = 2000;
     let Some([old, new]) = Server::cluster("") else { return };
+    // The slots from 8,192 on move. One with all keys takes so long that many rows are written meanwhile.
+    let is_moved = |prefix: &String| {
+        old.ask(&format!("CLUSTER KEYSLOT {prefix}"))
+            .parse()
+            .is_ok_and(|slot: u16| (8192..8492).contains(&slot))
+    };
+    let prefix = (0..).map(|tag| format!("{{{tag}}}")).find(is_moved).unwrap();
+
     let is_over = Arc::new(AtomicBool::new(false));
     let rounds = Arc::new(AtomicU64::new(0));
 
@@ -74,7 +82,8 @@ fn hashes_keep_their_last_rows_while_the_cluster_is_resharded() {
         (0..KEYS).for_each(|key| context.collect((key, round)));
         Ok(SourceStatus::More)
     });
-    let sink = RedisSink::new(Redis::cluster([old.url()]).format(RedisFormat::Hash)).changes();
+    let hashes = Redis::cluster([old.url()]).key_prefix(&prefix).format(RedisFormat::Hash);
+    let sink = RedisSink::new(hashes).changes();
     let env = StreamEnv::with_parallelism(1);
     env.source("rounds", source)
         .map(|(key, round)| Change {
@@ -87,7 +96,6 @@ fn hashes_keep_their_last_rows_while_the_cluster_is_resharded() {
 
     let size = |node: &Server| node.ask("DBSIZE").parse::<u64>().unwrap();
     until("all keys exist", || size(&old) + size(&new) == KEYS);
-    let before = size(&old);
     let order = format!(
         "--cluster reshard {} --cluster-from {} --cluster-to {} --cluster-slots 300 --cluster-yes",
         old.address(),
@@ -97,11 +105,11 @@ fn hashes_keep_their_last_rows_while_the_cluster_is_resharded() {
     let ended = run_command(
         Command::new("redis-cli").args(order.split(' ')).env("REDISCLI_AUTH", PASSWORD),
     );
-    assert!(ended.code == Some(0) && size(&old) < before, "{ended:?}");
+    assert!(ended.code == Some(0) && size(&old) == 0, "{ended:?}");
 
     is_over.store(true, SeqCst);
     job.wait().unwrap();
-    let asked: String = (0..KEYS).map(|key| format!("HKEYS {key}\n")).collect();
+    let asked: String = (0..KEYS).map(|key| format!("HKEYS {prefix}{key}\n")).collect();
     let answers = [&old, &new].map(|node| node.ask(&asked)).join("\n");
     let fields: Vec<_> = answers.lines().filter(|line| line.starts_with("round")).collect();
     let last = format!("round {}", rounds.load(SeqCst));
