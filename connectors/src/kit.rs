@@ -42,5 +42,5 @@ pub use connect::Connect;
 pub use log::{Log, LogSource, Page};
 #[cfg(feature = "async")]
 pub use lookup::{Found, Lookup, LookupSettings, LookupStream};
-pub use store::{Batch, Outcome, Row, Store, StoreSink};
+pub use store::{Batch, Outcome, Row, Store, StoreSink, Sweep};
 pub use tls::Tls;

@@ -62,8 +62,27 @@ pub struct Mirror {
     pub has_markers: bool,
     /// The time for which the sink gathers rows.
     pub delay: Duration,
-    /// `true` if it writes without checkpoints too, and gets no marks that would need them.
-    pub needs_no_checkpoints: bool,
+    /// The way in which its sink writes.
+    pub kind: MirrorKind,
+}
+
+/// The kind of a mirror's sink.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MirrorKind {
+    /// It commits with checkpoints.
+    #[default]
+    Transactional,
+    /// It sets and deletes keys, also without checkpoints.
+    Store,
+    /// It does so too, but can't find the keys that a source lacks.
+    StoreWithoutSweeps,
+}
+
+impl Mirror {
+    /// Returns `true` if its commits or its marks need checkpoints.
+    pub fn needs_checkpoints(&self) -> bool {
+        self.kind == MirrorKind::Transactional || self.ownership.is_some()
+    }
 }
 
 /// Describes the table of a sink, from the result of its recovery.
@@ -217,7 +236,7 @@ impl Copies {
     /// Returns `true` if a mirror needs checkpoints.
     pub(crate) fn has_mirror(&self) -> bool {
         let mut mirrors = self.roles.keys().filter_map(|operator| self.mirror(*operator));
-        mirrors.any(|mirror| !mirror.needs_no_checkpoints)
+        mirrors.any(|mirror| mirror.needs_checkpoints())
     }
 
     /// Describes a sink that a source of tables feeds, as far as that is known before its recovery.

@@ -106,3 +106,15 @@ class Caches(WithRedis, WithTables):
             sql(f"TRUNCATE {source}; INSERT INTO {source} VALUES (3, 9)")
             wait_until(lambda: job.poll() is not None or self.ask("KEYS pair:*") == "pair:3")
             self.assertIsNone(job.poll(), self.log.read_text())
+
+    def test_counts_in_redis_follow_a_truncation_without_being_owned(self) -> None:
+        source = self.database(PAIRS)
+        sql(f"INSERT INTO {source} VALUES (1, 7)")
+        cache = self.table(PAIRS, ", 'target.key_prefix' = 'count:'")
+        script = f"{declare('s', PAIRS, 'postgres-cdc', source)} {cache} INSERT INTO r SELECT v, count(*) FROM s GROUP BY v"
+
+        with self.running(script) as job:
+            wait_until(lambda: self.ask("KEYS count:*") == "count:7")
+            sql(f"TRUNCATE {source}; INSERT INTO {source} VALUES (2, 8)")
+            wait_until(lambda: job.poll() is not None or self.ask("KEYS count:*") == "count:8")
+            self.assertIsNone(job.poll(), self.log.read_text())

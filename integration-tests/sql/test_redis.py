@@ -125,7 +125,10 @@ class Redis(WithRedis):
 
     def test_mistakes_are_refused(self) -> None:
         insert = "INSERT INTO r VALUES (1, 2)"
+        owner = self.table(PAIR, ", 'target.key_prefix' = 'a:', 'sink.owns-table' = 'true'")
+        inner = self.table(PAIR, ", 'target.key_prefix' = 'a:b:'").replace("TABLE r", "TABLE s")
         refusals = {
+            f"{owner} {inner} {insert}; INSERT INTO s VALUES (1, 2)": "would delete the keys of 'into s'",
             self.table("k INT, v INT") + insert: "needs a key",
             self.table(f"{PAIR}, w INT", ", 'format' = 'raw'") + insert: "a single column beside",
             self.table(PAIR, ", 'target.ttl_secs' = '0'") + insert: "from 1 on",

@@ -88,6 +88,7 @@ impl Catalog {
         let client = client_for(&[], &access.tls)
             .map_err(|need| Error::user(format_args!("the catalog at {url} {need}")))?
             .timeout(REQUEST_TIMEOUT);
+        let client = client.redirect(config::redirects_for(access));
         let client = if is_local(url) { client.no_proxy() } else { client };
 
         let is_signed = matches!(access.login, Login::Amazon { .. });

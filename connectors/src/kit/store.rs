@@ -1,6 +1,7 @@
 //! A sink for any system that keeps one value for each key.
 
 mod batch;
+mod claims;
 mod held;
 mod recovery;
 mod writer;
@@ -16,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::checkpoint::{Checksum, StateParameters, codec};
-use tidegate_engine::copies::{Mirror, Ownership};
+use tidegate_engine::copies::{Mirror, MirrorKind, Ownership};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::sink::{LockContext, OutputLock, RecoveryContext, Sink};
 use tidegate_engine::sync::Mutex;
@@ -47,7 +48,7 @@ pub trait Store<T>: Connect {
         Ok(false)
     }
 
-    /// Fails unless the sink may [own its table](StoreSink::owns_table). A store that allows it implements the next three methods.
+    /// Fails unless the sink may [own its table](StoreSink::owns_table). A store that allows it implements the next five methods.
     fn check_ownership(&self) -> Result {
         Err(Error::user(format_args!(
             "could not own a table in {}: its connector can't delete the keys that a source lacks; remove {OWNS_TABLE}",
@@ -55,27 +56,49 @@ pub trait Store<T>: Connect {
         )))
     }
 
-    /// Remembers that a *reading*, in which a source sends its whole table again, has brought the keys of these rows. All
-    /// subtasks share that memory, so it must be in the store. The rows are written next; at the beginning there are none.
+    /// Returns a path for the keys that a sweep may delete, with their server. A job is refused if that of another sink starts with it.
+    fn key_space(&self) -> Option<String> {
+        None
+    }
+
+    /// Starts the notes of a *reading*, in which a source sends its whole table again. Each subtask calls it, but not after a
+    /// restart. All subtasks and runs share those notes, so they must be in the store.
+    fn begin(&self, _connection: &mut Self::Connection, _reading: u64) -> Result {
+        Ok(())
+    }
+
+    /// Notes that a reading has brought the keys of these rows, which are written next.
     fn note(&self, _connection: &mut Self::Connection, _reading: u64, _rows: &[Row]) -> Result {
         Ok(())
     }
 
-    /// Deletes some of the keys that a reading has not brought, while other subtasks note and write theirs. It is called until
-    /// it returns `true`, and begins anew on a new connection. It must delete nothing for a reading that is forgotten.
+    /// Deletes some of the keys that a reading has not brought, while other subtasks note and write theirs. On a new
+    /// connection, it begins anew.
     fn sweep(
         &self,
         _connection: &mut Self::Connection,
         _reading: u64,
         _version: &Version,
-    ) -> Result<bool> {
-        Ok(true)
+    ) -> Result<Sweep> {
+        Ok(Sweep::Done)
     }
 
     /// Removes the notes of a reading.
     fn forget(&self, _connection: &mut Self::Connection, _reading: u64) -> Result {
         Ok(())
     }
+}
+
+/// The progress of a sweep.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Sweep {
+    /// It needs another call.
+    Unfinished,
+    /// Only the keys of the reading are left.
+    Done,
+    /// It has deleted nothing, because some notes are lost, or the reading is forgotten. The job warns.
+    NotesAreGone,
 }
 
 /// The store's answer to one row.
@@ -162,7 +185,9 @@ impl<T: 'static, S: Store<T>> Sink<T> for StoreSink<S> {
         let run = context.run();
         let job = run.job_id.clone().unwrap_or_else(|| format!("{:016x}", run.id));
         *self.run.lock() = Run { job, is_mirror: context.is_mirror() };
-        Ok(None)
+
+        let Some(key_space) = self.store.key_space() else { return Ok(None) };
+        claims::enter(context, key_space, self.is_owned).map(Some)
     }
 
     fn recover_in(
@@ -185,11 +210,12 @@ impl<T: 'static, S: Store<T>> Sink<T> for StoreSink<S> {
     }
 
     fn mirror(&self, begun: &[u8]) -> Option<Mirror> {
+        let can_sweep = self.store.check_ownership().is_ok();
         Some(Mirror {
             ownership: self.is_owned.then_some(Ownership::Declared),
             identity: Checksum::of(self.store.target().unwrap_or_default().as_bytes()).0,
             has_rows: codec::decode::<Begun>(begun).is_ok_and(|begun| begun.has_rows),
-            needs_no_checkpoints: !self.is_owned,
+            kind: if can_sweep { MirrorKind::Store } else { MirrorKind::StoreWithoutSweeps },
             ..Mirror::default()
         })
     }

@@ -1,5 +1,7 @@
 //! The query of all lookups, in Rust and in SQL. It follows the columns of its table when they change.
 
+mod views;
+
 use super::failure::{Failure, is_transient};
 use super::queries::{IntervalStyle, Queries};
 use super::statements::{literal, quote, quote_table};
@@ -10,6 +12,7 @@ use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use tidegate_engine::error::{Error, Result};
+use views::Form;
 
 /// The most rows of one answer, all of which are in memory.
 const MAX_FOUND_ROWS: usize = 10_000_000;
@@ -34,6 +37,8 @@ pub(super) struct Described {
     pub type_oid: u32,
     /// Its type without domains and lengths, because a cast to `varchar(3)` cuts off what is too long.
     pub base_type: String,
+    /// The operator of that type. The path of the role may lack its schema, and `citext` would then be compared as `text`.
+    equality: String,
     /// `true` for `ctid` and its like.
     pub is_system: bool,
 }
@@ -46,8 +51,8 @@ pub struct KeyQuery {
     key: Vec<String>,
     pub(super) columns: Vec<Described>,
     selection: Selection,
-    /// `true` if the database must run the query for each key alone.
-    is_per_key: bool,
+    /// `None` until a request needs it.
+    form: Option<Form>,
 }
 
 impl KeyQuery {
@@ -63,9 +68,9 @@ impl KeyQuery {
             key: distinct,
             columns: Vec::new(),
             selection: Selection::default(),
-            is_per_key: false,
+            form: None,
         };
-        query.describe()?;
+        query.read_columns()?;
         Ok(query)
     }
 
@@ -73,7 +78,7 @@ impl KeyQuery {
     pub fn select(&mut self, selection: Selection) -> Result {
         self.selection = selection;
         self.check_columns()?;
-        self.query(&self.finding(&[])).map(drop)
+        self.query(&self.finding(&[], false)).map(drop)
     }
 
     /// Returns the rows of some keys. Returns `None` if the table's columns have changed, and the caller must ask again.
@@ -85,11 +90,12 @@ impl KeyQuery {
 
         while let Some(part) = open.pop() {
             let some = &keys[part.clone()];
-            let error = match self.try_query(&self.finding(some))? {
+            let is_per_key = self.asks_per_key(some.len())?;
+            let error = match self.try_query(&self.finding(some, is_per_key))? {
                 Ok(mut rows) => {
                     let signature = rows.pop();
                     if signature.as_ref().and_then(|row| row.get(0)) != Some(&self.signature()) {
-                        return self.describe().map(|()| None);
+                        return self.read_columns().map(|()| None);
                     }
                     self.add_rows(rows, part.start, &mut found)?;
                     continue;
@@ -155,22 +161,11 @@ impl KeyQuery {
         needed.try_for_each(|name| self.column(name).map(drop))
     }
 
-    /// Reads the columns of the table, and chooses the form of the query.
-    fn describe(&mut self) -> Result {
-        self.read_columns()?;
-        self.choose_form()
-    }
-
     /// Reads the columns again. Returns `true` if they have changed.
     fn has_changed(&mut self) -> Result<bool> {
         let before = self.signature();
         self.read_columns()?;
-
-        let has_changed = self.signature() != before;
-        if has_changed {
-            self.choose_form()?;
-        }
-        Ok(has_changed)
+        Ok(self.signature() != before)
     }
 
     fn read_columns(&mut self) -> Result {
@@ -178,7 +173,10 @@ impl KeyQuery {
             "WITH RECURSIVE typed AS (
                  SELECT attnum, attname, atttypid, atttypid AS base FROM {}
                  UNION ALL SELECT attnum, attname, atttypid, typbasetype FROM typed JOIN pg_catalog.pg_type ON oid = base AND typtype = 'd')
-             SELECT attname, atttypid, format_type(base, -1), attnum < 0
+             SELECT attname, atttypid, format_type(base, -1), attnum < 0, (
+                 SELECT min(format('OPERATOR(%s.=)', oprnamespace::regnamespace)) FROM pg_catalog.pg_operator
+                 WHERE oprname = '=' AND oprleft = base AND oprright = base AND oprnamespace = typnamespace
+                     AND has_schema_privilege(oprnamespace, 'USAGE'))
              FROM typed JOIN pg_catalog.pg_type ON oid = base AND typtype <> 'd' ORDER BY attnum",
             self.attributes()
         ))?;
@@ -193,34 +191,12 @@ impl KeyQuery {
                 type_oid: text(1).parse().map_err(Error::internal)?,
                 base_type: text(2).to_owned(),
                 is_system: text(3) == "t",
+                equality: row.get(4).unwrap_or("=").to_owned(),
             })
         });
+        self.form = None;
         self.columns = described.collect::<Result<_>>()?;
         self.check_columns()
-    }
-
-    /// The database joins all keys with a view, and so computes the whole of one with `GROUP BY`. For a single key, it uses an
-    /// index. Without one, that would be a scan for each key, so the join stays.
-    fn choose_form(&mut self) -> Result {
-        self.is_per_key = false;
-        let view = format!(
-            "SELECT FROM pg_catalog.pg_class WHERE oid = {} AND relkind = 'v'",
-            self.identity()
-        );
-        if self.query(&view)?.is_empty() {
-            return Ok(());
-        }
-
-        // A table that is small today may grow, so its size must not decide.
-        let plan = self.query(&format!(
-            "SET LOCAL enable_seqscan = off; EXPLAIN SELECT FROM {}, LATERAL (SELECT {} OFFSET 0) AS \"$found\"",
-            self.converted(&[]),
-            self.rows_of_key()
-        ))?;
-        let mut lines = plan.iter().filter_map(|line| line.get(0));
-        self.is_per_key =
-            lines.any(|line| line.contains("Index Cond") && line.contains("\"$key\"."));
-        Ok(())
     }
 
     fn identity(&self) -> String {
@@ -253,23 +229,32 @@ impl KeyQuery {
 
     /// Returns the end of a query for the rows of one key. Each name has its table, or a missing one might be found in another.
     fn rows_of_key(&self) -> String {
-        let equal = |(part, name): (usize, &String)| {
-            format!(r#""$row".{} = "$key".part{part}"#, quote(name))
+        let equal = |(part, Described { name, equality, .. }): (usize, &Described)| {
+            format!(r#""$row".{} {equality} "$key".part{part}"#, quote(name))
         };
-        let equalities: Vec<_> = self.key.iter().enumerate().map(equal).collect();
+        let columns = self.key.iter().flat_map(|name| self.column(name));
+        let equalities: Vec<_> = columns.enumerate().map(equal).collect();
         format!(r#"FROM {} AS "$row" WHERE {}"#, quote_table(&self.table), equalities.join(" AND "))
     }
 
-    /// Returns statements for the rows with the indexes of their keys, and then for the signature of the table. The first one
-    /// locks the table, so both see the same columns.
-    fn finding(&self, keys: &[String]) -> String {
+    /// Returns the query for the rows of some keys, each with the index of its key.
+    fn rows_of(&self, keys: &[String], is_per_key: bool) -> String {
         let Selection { values, result, .. } = &self.selection;
-        let fence = if self.is_per_key { " OFFSET 0" } else { "" };
+        // The database doesn't turn a subquery with an offset into a join.
+        let fence = if is_per_key { " OFFSET 0" } else { "" };
         format!(
-            r#"SELECT {result}, "$key".number - 1 FROM {}, LATERAL (SELECT {values} {}{fence}) AS "$found" LIMIT {MAX_FOUND_ROWS} + 1;
-               SELECT string_agg(format('%s %s;', attname, atttypid), '' ORDER BY attnum) FROM {}"#,
+            r#"SELECT {result}, "$key".number - 1 FROM {}, LATERAL (SELECT {values} {}{fence}) AS "$found""#,
             self.converted(keys),
-            self.rows_of_key(),
+            self.rows_of_key()
+        )
+    }
+
+    /// Returns statements for those rows, and then for the signature of the table. The first one locks the table, so both see
+    /// the same columns.
+    fn finding(&self, keys: &[String], is_per_key: bool) -> String {
+        format!(
+            "{} LIMIT {MAX_FOUND_ROWS} + 1; SELECT string_agg(format('%s %s;', attname, atttypid), '' ORDER BY attnum) FROM {}",
+            self.rows_of(keys, is_per_key),
             self.attributes()
         )
     }
@@ -327,8 +312,13 @@ fn answer_of(client: &mut Client, statements: &str) -> Result<Answer, Failure> {
     Ok(Ok(rows.collect()))
 }
 
-/// Returns `true` for the class of data exceptions, and for a violated domain within an array or a composite type.
+/// Returns `true` for the class of data exceptions, a violated domain within an array, and the errors of types such as `ltree`.
 fn is_invalid_value(error: &postgres::Error) -> bool {
-    let of_domains = [SqlState::CHECK_VIOLATION, SqlState::NOT_NULL_VIOLATION];
-    error.code().is_some_and(|state| state.code().starts_with("22") || of_domains.contains(state))
+    let others = [
+        SqlState::CHECK_VIOLATION,
+        SqlState::NOT_NULL_VIOLATION,
+        SqlState::SYNTAX_ERROR,
+        SqlState::NAME_TOO_LONG,
+    ];
+    error.code().is_some_and(|state| state.code().starts_with("22") || others.contains(state))
 }

@@ -118,3 +118,42 @@ fn a_repair_ends_well_after_a_kill_at_each_of_its_stages() {
         cache.follow(&options);
     }
 }
+
+#[test]
+fn a_repair_whose_notes_are_lost_warns_and_deletes_nothing() {
+    let Some(cache) = Cache::alone("--owns") else { return };
+    cache.follow("");
+
+    for (request, lost) in [(1, "tidegate:seen:*"), (2, "tidegate:readings:*")] {
+        let options = format!("--read-all={request}");
+        let before_sweep = "postgres_source::after_stage=3*exit";
+        let mut dying = cache.shop.spawn(cache.job(&options).env("FAILPOINTS", before_sweep));
+        assert_eq!(dying.0.wait().unwrap().code(), None);
+        let keys = cache.nodes[0].ask(&format!("KEYS {lost}"));
+        assert_eq!(cache.nodes[0].ask(&format!("DEL {}", keys.lines().next().unwrap())), "1");
+
+        cache.follow(&options);
+        assert!(cache.shop.read("stderr").contains("has lost the notes"), "{lost}");
+    }
+}
+
+#[test]
+fn a_sweep_says_that_it_waits_for_a_slot_that_is_moving() {
+    let Some(cache) = Cache::new(Server::cluster("").map(Vec::from), "--cluster --owns") else {
+        return;
+    };
+    let mut job = cache.follow("");
+    let slot = cache.nodes[0].ask("CLUSTER KEYSLOT item:1");
+    let (old, new) = if slot.parse::<u16>().unwrap() >= 8192 { (0, 1) } else { (1, 0) };
+    let [old, new] = [&cache.nodes[old], &cache.nodes[new]];
+    new.ask(&format!("CLUSTER SETSLOT {slot} IMPORTING {}", old.ask("CLUSTER MYID")));
+    old.ask(&format!("CLUSTER SETSLOT {slot} MIGRATING {}", new.ask("CLUSTER MYID")));
+
+    cache.shop.sql("TRUNCATE t");
+    cache.shop.until(&mut job, "it warns", || cache.shop.read("stderr").contains("TRYAGAIN"));
+
+    for node in &cache.nodes {
+        node.ask(&format!("CLUSTER SETSLOT {slot} STABLE"));
+    }
+    cache.shop.until(&mut job, "the cache is empty", || items_in(&cache.nodes).is_empty());
+}

@@ -80,6 +80,16 @@ fn the_options_of_a_catalog_lead_to_its_bucket() {
             .contains("'s3.acl' is not supported")
     );
 
+    for (options, words) in [
+        ("'s3.endpoint' = 'host'", "expected a URL"),
+        ("'s3.sse.type' = 'custom', 's3.sse.key' = '?'", "Base64"),
+    ] {
+        assert!(
+            insert_with(&lake, "127.0.0.1", &format!(", {options}")).stderr.contains(words),
+            "{words}"
+        );
+    }
+
     lake.store = real;
     lake.assert_whole("iceberg=@.t", 1);
 }
@@ -119,6 +129,24 @@ fn the_options_of_a_catalog_shape_its_requests() {
 }
 
 #[test]
+fn a_login_has_its_audience_and_no_redirect_takes_a_header_to_another_host() {
+    let Some(mut lake) = sql_program().and(Lake::new()) else { return };
+    let (port, requests) = record(lake.catalog);
+    lake.catalog = port;
+    lake.sql(
+        &(catalog(", 'credential' = 'a:b', 'audience' = 'lake', 'resource' = 'urn:7'") + INSERT),
+    );
+    assert!(requests.try_iter().any(|request| request.contains("&audience=lake&resource=urn%3a7")));
+
+    let redirect =
+        format!("HTTP/1.0 307 Moved\r\nLocation: http://localhost:{port}/v1/config\r\n\r\n");
+    lake.catalog = proxy::start(port, move |_| Fate::Raw(redirect.clone().into_bytes()));
+    let ended = lake.sql(&(catalog(", 'header.X-Api-Key' = 'hush'") + INSERT));
+    assert!(ended.stderr.contains("redirects to another server"), "{ended:?}");
+    assert!(requests.try_iter().all(|request| !request.contains("hush")));
+}
+
+#[test]
 fn a_statement_that_flink_would_apply_to_the_catalog_warns() {
     let Some(lake) = sql_program().and(Lake::new()) else { return };
     let warns = |script: &str, words: &str| {
@@ -130,6 +158,8 @@ fn a_statement_that_flink_would_apply_to_the_catalog_warns() {
     let filled = "CREATE TABLE c.`@`.t AS SELECT CAST(1 AS BIGINT) AS id";
     assert_eq!([(); 2].map(|()| warns(filled, "exists already")), [false, true]);
     assert!(warns(&format!("DROP TABLE IF EXISTS c.`@`.t; {INSERT}"), "DROP deletes no data"));
+    let printed = "CREATE TEMPORARY TABLE c.`@`.p (n INT) WITH ('connector' = 'print'); DROP TEMPORARY TABLE c.`@`.p; SELECT 1";
+    assert!(!warns(printed, "Iceberg"));
     assert!(warns("CREATE TABLE c.`@`.`x.y` AS SELECT 1 AS id", "a dot separates namespaces"));
 
     let keyed = "CREATE TABLE c.`@`.k (id INT PRIMARY KEY) WITH ('table-properties.write.upsert.enabled' = 'true')";

@@ -2,6 +2,7 @@
 
 use super::names::FullName;
 use super::{Catalog, CatalogTable, View};
+use crate::options::Setting;
 use crate::parse::{Object, TableDefinition};
 use crate::problem::{PlanResult, Problem, refuse};
 use std::collections::BTreeSet;
@@ -77,6 +78,12 @@ impl Catalog {
                 path.join(".")
             ),
         }
+    }
+
+    /// Returns `true` for a known table that its catalog doesn't store.
+    pub fn has_own_connector(&self, path: &[String]) -> bool {
+        let is_connector = |option: &Setting| option.name == "connector";
+        self.definition(path).is_ok_and(|definition| definition.options.iter().any(is_connector))
     }
 
     /// Returns the names of the tables and views in a database, or only of the views.

@@ -139,7 +139,9 @@ impl Script {
             _ => return,
         };
 
-        if self.catalog.namespaces.is_in_iceberg(object, name) {
+        if self.catalog.namespaces.is_in_iceberg(object, name)
+            && !self.catalog.has_own_connector(name)
+        {
             let name = name.join(".");
             self.catalog.warnings().push(format!("'{name}' stays as it is in its catalog of Iceberg: {effect}; use a client of that catalog"));
         }

@@ -69,7 +69,10 @@ const IN_SQL: &[(Advice, &str)] = &[
     (READ_ALL_AGAIN, "'scan.read-again'"),
     (KEEP_PARTITIONS, "'scan.keep-dropped-partitions' = 'true'"),
     (OWNS_TABLE, "'sink.owns-table' = 'true'"),
-    (KEEP_ROWS, "write to a table of PostgreSQL, Iceberg or Redis, without 'table.exec.state.ttl'"),
+    (
+        KEEP_ROWS,
+        "write to a table of PostgreSQL or Iceberg, or of Redis with a 'target.key_prefix', without 'table.exec.state.ttl'",
+    ),
 ];
 
 /// Words advice for a job that a script defines alone.

@@ -162,6 +162,16 @@ const KAFKA: &[Rule] = &[
         ],
         Ignored,
     ),
+    (
+        &["properties.sasl.oauthbearer.jwt.retriever.class"],
+        Only(
+            &[
+                "org.apache.kafka.common.security.oauthbearer.ClientCredentialsJwtRetriever",
+                "org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever",
+            ],
+            "log in with the id and the secret of a client",
+        ),
+    ),
     (&["properties.cleanup.policy", "properties.metadata.max.idle.ms"], Ignored),
 ];
 

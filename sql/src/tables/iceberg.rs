@@ -42,7 +42,7 @@ declare_options! { OPTIONS:
     PASSWORD = "rest.auth.basic.password": Secret;
     /// Signs requests with the keys of AWS in the environment. By default, each of the next two options turns that on.
     SIGNS = "rest.sigv4-enabled": Flag;
-    /// The service for the signature, such as `glue` or `s3tables`.
+    /// The service for the signature, such as `glue` or `s3tables`. By default, it is `execute-api`.
     SIGNING_NAME = "rest.signing-name": Text;
     /// The region for the signature. By default, it is `client.region`.
     SIGNING_REGION = "rest.signing-region": Text;
@@ -73,6 +73,10 @@ declare_options! { CLIENT_OPTIONS:
     PREFIX = "prefix": Text;
     /// A header of each request to the catalog, such as `header.Polaris-Realm`.
     HEADERS = "header.*": Text;
+    /// The audience of the tokens for `credential`.
+    AUDIENCE = "audience": Text;
+    /// The resource of those tokens.
+    RESOURCE = "resource": Text;
     /// One of Iceberg's own classes for S3, Google or Azure. The location of a table chooses the client here.
     FILE_IO = "io-impl": Text;
     /// The region of the bucket.
@@ -201,12 +205,7 @@ fn with_client_options(
             declared.name
         ));
     }
-    options.read(ENCRYPTION, |option| {
-        option.choice(&["none", "s3", "kms", "dsse-kms", "custom"].map(|kind| (kind, ())))
-    })?;
-    if options.get(KEY_ID).or(options.get(SECRET_KEY)).is_some() {
-        options.required(KEY_ID).and(options.required(SECRET_KEY))?;
-    }
+    check_bucket(options)?;
 
     let names: Vec<_> = CLIENT_OPTIONS.iter().map(|option| option.name).collect();
     for option in options.0.iter().filter(|option| is_listed(&option.name, &names)) {
@@ -218,6 +217,27 @@ fn with_client_options(
         sink = sink.catalog_property(&option.name, value);
     }
     Ok(sink)
+}
+
+/// Refuses wrong options for S3 here, because the errors of its client name only variables.
+fn check_bucket(options: &Options) -> PlanResult {
+    if let Some(endpoint) = options.get(ENDPOINT)
+        && !is_listed(&endpoint.value, &["http://*", "https://*"])
+    {
+        return Err(endpoint.invalid("a URL such as http://host:9000"));
+    }
+    if options.get(KEY_ID).or(options.get(SECRET_KEY)).is_some() {
+        options.required(KEY_ID).and(options.required(SECRET_KEY))?;
+    }
+
+    let kinds = ["none", "s3", "kms", "dsse-kms", "custom"].map(|kind| (kind, kind));
+    if options.read(ENCRYPTION, |option| option.choice(&kinds))? == Some("custom") {
+        let key = options.required(ENCRYPTION_KEY)?;
+        if BASE64_STANDARD.decode(&key.value).is_err() {
+            refuse!(at: key.position, "invalid '{ENCRYPTION_KEY}': expected Base64");
+        }
+    }
+    Ok(())
 }
 
 /// A value of `rest.auth.type`.
@@ -273,7 +293,10 @@ fn with_login(sink: IcebergSink, options: &Options) -> PlanResult<IcebergSink> {
         Login::Amazon => {
             let region =
                 options.required(SIGNING_REGION).or_else(|lack| options.get(REGION).ok_or(lack))?;
-            sink.sign_for(&options.required(SIGNING_NAME)?.value, &region.value)
+            sink.sign_for(
+                options.text(SIGNING_NAME).unwrap_or("execute-api".to_owned()),
+                &region.value,
+            )
         }
     })
 }

@@ -1,11 +1,18 @@
 //! The settings for all tables of a catalog. The job's own replace the catalog's defaults, and its overrides replace both.
 
+use super::Access;
 use crate::iceberg::store::IS_VIRTUAL_HOSTED;
 use http::{HeaderMap, HeaderName, HeaderValue};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use reqwest::Url;
+use reqwest::redirect::Policy;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use tidegate_engine::error::{Error, Result};
+
+/// Catalogs send their prefix with its escapes, so a `%` stays.
+const UNSAFE_IN_PATH: &AsciiSet =
+    &CONTROLS.add(b' ').add(b'?').add(b'#').add(b'<').add(b'>').add(b'`');
 
 pub(super) struct Config {
     pub settings: Value,
@@ -54,9 +61,27 @@ impl Config {
 
         match self.settings["prefix"].as_str().map(|prefix| prefix.trim_matches('/')) {
             None | Some("") => format!("{url}/v1/namespaces"),
-            Some(prefix) => format!("{url}/v1/{prefix}/namespaces"),
+            Some(prefix) => {
+                format!("{url}/v1/{}/namespaces", utf8_percent_encode(prefix, UNSAFE_IN_PATH))
+            }
         }
     }
+}
+
+/// Returns the rule for redirects. The library would take the job's own headers, which may be secret, to any server.
+pub(super) fn redirects_for(access: &Access) -> Policy {
+    if !access.properties.keys().any(|name| name.starts_with("header.")) {
+        return Policy::default();
+    }
+
+    let known = access.url.clone();
+    Policy::custom(move |attempt| {
+        if is_same_server(&known, attempt.url().as_str()) {
+            Policy::default().redirect(attempt)
+        } else {
+            attempt.error("it redirects to another server, which must not get the job's headers")
+        }
+    })
 }
 
 /// Returns `true` if another URL has the same host as a known one, and doesn't give up its TLS.

@@ -91,7 +91,7 @@ impl Catalog {
     }
 
     fn log_in(&mut self) -> Result<Option<String>> {
-        let Access { url, login, scope, token_url, .. } = &self.access;
+        let Access { url, login, scope, token_url, properties, .. } = &self.access;
         let (id, secret) = match login {
             Login::Client { id, secret } => (escape(id), escape(secret)),
             Login::Token(token) => return Ok(Some(token.trim().to_owned())),
@@ -99,10 +99,14 @@ impl Catalog {
         };
 
         let scope = escape(scope.as_deref().unwrap_or("catalog"));
+        let optional = ["audience", "resource"]
+            .into_iter()
+            .filter_map(|name| Some(format!("&{name}={}", escape(properties.get(name)?))));
+        let optional: String = optional.collect();
         let request = Request::post(token_url.clone().unwrap_or(format!("{url}/v1/oauth/tokens")))
             .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
             .body(format!(
-                "grant_type=client_credentials&client_id={id}&client_secret={secret}&scope={scope}"
+                "grant_type=client_credentials&client_id={id}&client_secret={secret}&scope={scope}{optional}"
             ));
         let answer = self
             .execute(request)

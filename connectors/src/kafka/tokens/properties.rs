@@ -141,12 +141,25 @@ fn tokens_for(login: &Login) -> Result<Tokens, KafkaError> {
         oidc = oidc.tls(Tls::new().authority(path));
     }
 
-    for pair in login.get(EXTENSIONS).into_iter().flat_map(|all| all.split_terminator(',')) {
-        let invalid = || KafkaError::property(EXTENSIONS, "expected name=value,name=value");
-        let (name, value) = pair.split_once('=').ok_or_else(invalid)?;
-        oidc = oidc.extension(name.trim(), value.trim());
+    let extensions = extensions_in(login.get(EXTENSIONS).map_or("", String::as_str));
+    let invalid = || KafkaError::property(EXTENSIONS, "expected name=value,name=value");
+    for (name, value) in extensions.ok_or_else(invalid)? {
+        oidc = oidc.extension(name, value);
     }
     Ok(Tokens::new(oidc))
+}
+
+/// Reads `a=1,b=2,3`. A value may be a list, as that of Confluent's pools is.
+#[cfg(feature = "kafka-logins")]
+fn extensions_in(text: &str) -> Option<Vec<(&str, String)>> {
+    let mut pairs: Vec<(&str, String)> = Vec::new();
+    for piece in text.split_terminator(',').map(str::trim) {
+        match piece.split_once('=') {
+            Some((name, value)) => pairs.push((name.trim(), value.trim().to_owned())),
+            None => pairs.last_mut()?.1 += &format!(",{piece}"),
+        }
+    }
+    Some(pairs)
 }
 
 #[cfg(not(feature = "kafka-logins"))]
@@ -189,6 +202,14 @@ mod tests {
         let in_java = [OIDC[0], brokers, module, (HANDLERS[0], handler), (HANDLERS[1], handler)];
         assert!(by_name == login(&in_java).unwrap());
         assert!(by_name != login(&[IAM, brokers, (REGION, "us-east-1")]).unwrap());
+    }
+
+    #[test]
+    fn the_value_of_an_extension_may_be_a_list() {
+        assert_eq!(
+            extensions_in("a=1, b=2,3"),
+            Some(vec![("a", "1".to_owned()), ("b", "2,3".to_owned())])
+        );
     }
 
     #[test]

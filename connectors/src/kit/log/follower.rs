@@ -33,14 +33,14 @@ pub(super) fn follow<L: Log>(
             })
         })?;
 
-        let is_busy = page.is_busy();
+        let is_quiet = page.is_quiet();
         let is_last = page.is_last;
         position = page.entries.back().map(|(last, _)| last.clone()).or(position);
         outlet.send(page)?;
 
         if is_last {
             return Ok(());
-        } else if is_busy {
+        } else if !is_quiet {
             interval = FIRST_INTERVAL;
         } else {
             outlet.pause(interval.saturating_sub(began.elapsed()))?;

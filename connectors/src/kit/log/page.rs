@@ -34,12 +34,13 @@ impl<R, P> Page<R, P> {
             .push_back((position, Entry::Invalid { reason: reason.into(), raw: raw.into() }));
     }
 
-    /// Moves the position past entries that the job doesn't want, so that it doesn't expire while no record comes.
+    /// Moves the position past entries that the job doesn't want, so that it doesn't expire while no record comes. At the
+    /// end of the log, also set a backlog of 0, or the next call follows at once.
     pub fn skip_to(&mut self, position: P) {
         self.entries.push_back((position, Entry::Nothing));
     }
 
-    /// Tells how many records follow the page, for the dashboard and the autoscaler. Without records, the default is 0.
+    /// Tells how many records follow the page, for the dashboard and the autoscaler. For an empty page, the default is 0.
     pub fn set_backlog(&mut self, records: u64) {
         self.backlog = Some(records);
     }
@@ -49,9 +50,9 @@ impl<R, P> Page<R, P> {
         self.is_last = true;
     }
 
-    /// Returns `true` if more may follow at once.
-    pub(super) fn is_busy(&self) -> bool {
-        let is_record = |(_, entry): &(P, Entry<R>)| !matches!(entry, Entry::Nothing);
-        self.entries.iter().any(is_record) || self.backlog.is_some_and(|records| records > 0)
+    /// Returns `true` if the next call should wait a little: it has brought nothing, or only the position of the log's end.
+    pub(super) fn is_quiet(&self) -> bool {
+        let is_skipped = |(_, entry): &(P, Entry<R>)| matches!(entry, Entry::Nothing);
+        self.entries.is_empty() || self.backlog == Some(0) && self.entries.iter().all(is_skipped)
     }
 }

@@ -93,8 +93,8 @@ impl<L: Log> Partition<L> {
             let Received::Item(mut page) = pages.poll().map_err(Error::without_record)? else {
                 return Ok(None);
             };
-            if !page.is_busy() {
-                page.backlog = Some(0);
+            if page.entries.is_empty() {
+                page.backlog.get_or_insert(0);
             }
             self.page = page;
         }

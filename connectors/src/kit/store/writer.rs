@@ -2,7 +2,8 @@
 
 use super::batch::{Batch, Entry, Row, Version, keep_last_of_keys};
 use super::held::{Epoch, Held};
-use super::{Outcome, Store, StoreSink};
+use super::{Outcome, Store, StoreSink, Sweep};
+use crate::kit::advice::READ_AGAIN;
 use crate::kit::buffered_writer::{BufferedWriter, FillBuffer, ThreadBuffer};
 use crate::kit::connect::{Failure, Link};
 use crate::kit::dead_letters::BlockingBadRecords;
@@ -60,6 +61,7 @@ pub(super) fn open<T: 'static, S: Store<T>>(
         held,
         holds_rows: sink.is_committed && context.checkpointed(),
         is_owned: sink.is_owned,
+        has_passed_barrier: false,
         records: PhantomData,
     };
     let thread = WriterThread::start(sender, context.waker())?;
@@ -92,6 +94,7 @@ pub(super) fn write_restored<T: 'static, S: Store<T>>(
         held: Held::new(0),
         holds_rows: false,
         is_owned: sink.is_owned,
+        has_passed_barrier: false,
         records: PhantomData,
     };
 
@@ -136,6 +139,7 @@ struct BatchSender<T, S: Store<T>> {
     /// `false` if rows are written at once.
     holds_rows: bool,
     is_owned: bool,
+    has_passed_barrier: bool,
     records: PhantomData<fn(T)>,
 }
 
@@ -166,7 +170,7 @@ impl<T: 'static, S: Store<T>> BatchSender<T, S> {
     fn take_step(&mut self, step: Step, reading: u64) -> Result {
         match step {
             Step::Begin => self.link.retry("begin a repair", |link| {
-                link.call(move |store, connection| store.note(connection, reading, &[]))
+                link.call(move |store, connection| store.begin(connection, reading))
             }),
             // An upgrade may have given the table up. Its source then says what to do.
             Step::Sweep if self.is_owned => self.sweep(reading),
@@ -181,14 +185,22 @@ impl<T: 'static, S: Store<T>> BatchSender<T, S> {
         self.version.number += 1;
         loop {
             self.link.client.pause(Duration::ZERO)?;
-            let is_done = self.link.retry("delete the keys that the source lacks", |link| {
+            let progress = self.link.retry("delete the keys that the source lacks", |link| {
                 let version = self.version.clone();
                 link.call(move |store, connection| store.sweep(connection, reading, &version))
             })?;
-            if is_done {
-                return Ok(());
+            match progress {
+                Sweep::Unfinished => {}
+                Sweep::Done => return Ok(()),
+                Sweep::NotesAreGone => break,
             }
         }
+
+        tracing::warn!(
+            "{} has lost the notes of a repair, so the keys that the source lacks stay; keep it from evicting keys, and raise {READ_AGAIN}",
+            S::SYSTEM
+        );
+        Ok(())
     }
 }
 
@@ -214,11 +226,14 @@ impl<T: 'static, S: Store<T>> BlockingWriter for BatchSender<T, S> {
 
     fn mark(&mut self, step: Step, reading: u64) -> Result {
         self.held.mark(step, reading);
-        // The other steps wait for their checkpoint, before which other subtasks may still hold rows.
-        if step == Step::Begin { self.take_step(step, reading) } else { Ok(()) }
+        // The other steps wait for their checkpoint, before which other subtasks may still hold rows. A restored reading has
+        // begun before: beginning it again would hide that its notes are lost.
+        let begins = step == Step::Begin && self.has_passed_barrier;
+        if begins { self.take_step(step, reading) } else { Ok(()) }
     }
 
     fn prepare(&mut self) -> Result<Vec<u8>> {
+        self.has_passed_barrier = true;
         self.held.prepare()
     }
 

@@ -233,7 +233,7 @@ impl<R> PostgresReader<R> {
         let mirrors = repair.readings.receivers.mirrors();
         let waiting = mirrors
             .filter(|_| !self.is_checkpointed)
-            .find(|(_, mirror)| !mirror.needs_no_checkpoints);
+            .find(|(_, mirror)| mirror.needs_checkpoints());
         if let Some((sink, _)) = waiting {
             return Err(database.settings.refuse(format_args!(
                 "only checkpoints tell which changes the sink '{}' has committed; set --checkpoint-dir",

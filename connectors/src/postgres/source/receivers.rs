@@ -4,7 +4,7 @@ use super::Settings;
 use super::position::{Members, Purpose, Reading};
 use crate::kit::advice::{KEEP_ROWS, OWNS_TABLE};
 use std::collections::BTreeSet;
-use tidegate_engine::copies::{Keeping, Mirror, Ownership, Receiver, Through, Way};
+use tidegate_engine::copies::{Keeping, Mirror, MirrorKind, Ownership, Receiver, Through, Way};
 use tidegate_engine::error::Result;
 
 pub(super) type Tables = BTreeSet<String>;
@@ -79,9 +79,7 @@ impl Receivers {
 
     /// Returns the advice for the first sink of these tables whose own table the job doesn't own.
     pub fn unowned(&self, tables: &Tables) -> Option<String> {
-        let (sink, _) = self.ways_of(tables).find(|(receiver, _)| {
-            matches!(receiver.keeping, Keeping::Mirror(Mirror { ownership: None, .. }))
-        })?;
+        let (sink, _) = self.ways_of(tables).find(|(receiver, way)| lacks_owner(receiver, way))?;
         Some(format!(
             "the sink '{}' may not delete rows by itself; set {OWNS_TABLE} on it if its table has no rows of others",
             sink.name
@@ -111,6 +109,18 @@ impl Receivers {
         let copies =
             self.all.iter().filter(|receiver| !matches!(receiver.keeping, Keeping::Output));
         copies.map(|receiver| receiver.uid.clone()).collect()
+    }
+}
+
+fn lacks_owner(receiver: &Receiver, way: &Way) -> bool {
+    let Keeping::Mirror(Mirror { ownership: None, kind, .. }) = receiver.keeping else {
+        return false;
+    };
+    match kind {
+        MirrorKind::Transactional => true,
+        // Behind state, it gets ordinary deletions or none at all, like any other output.
+        MirrorKind::Store => way.through == Through::Nothing,
+        MirrorKind::StoreWithoutSweeps => false,
     }
 }
 

@@ -233,8 +233,15 @@ impl Redis {
 
     /// Returns the table without its server, which may move.
     pub(super) fn target(&self) -> String {
+        format!("'{}' as {:?} in the database {}", self.prefix, self.format, self.database())
+    }
+
+    pub(super) fn key_space(&self) -> String {
+        format!("{}/{}/{}/{}", self.address(), self.database(), self.key_type(), self.prefix)
+    }
+
+    fn database(&self) -> i64 {
         let first = self.urls.first().and_then(|url| self.parse(url).ok());
-        let database = first.map_or(0, |url| url.redis_settings().db());
-        format!("'{}' as {:?} in the database {database}", self.prefix, self.format)
+        first.map_or(0, |url| url.redis_settings().db())
     }
 }

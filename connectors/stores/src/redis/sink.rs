@@ -4,12 +4,13 @@ use super::connection::{Connection, Request};
 use super::errors::{is_outage, reason_of};
 use super::fence::{Fence, call_of};
 use super::names::{RecentNames, SEPARATOR};
+use super::sweep::UnfinishedPage;
 use super::{Redis, RedisFormat};
 use redis::Value;
 use serde::Serialize;
 use std::time::{Duration, UNIX_EPOCH};
 use tidegate_connectors::format::fields::{self, Field, check_key, write_json};
-use tidegate_connectors::kit::store::Version;
+use tidegate_connectors::kit::store::{Sweep, Version};
 use tidegate_connectors::kit::{Batch, Connect, Outcome, Row, Store, StoreSink};
 use tidegate_engine::change::Change;
 use tidegate_engine::error::Result;
@@ -70,7 +71,7 @@ impl RedisSink {
         key: impl Fn(&T) -> K + Send + Sync + 'static,
     ) -> StoreSink<impl Store<T>> {
         let encode = move |record: &T, row: &mut Row| encode(&key(record), Some(record), row);
-        StoreSink::at_once(Encoding { sink: self, encode, recent: RecentNames::new() })
+        StoreSink::at_once(Encoding::new(self, encode))
     }
 
     /// Stores the new row of each change under its key, or deletes that.
@@ -79,7 +80,7 @@ impl RedisSink {
     ) -> StoreSink<impl Store<Change<K, T>>> {
         let encode =
             |change: &Change<K, T>, row: &mut Row| encode(&change.key, change.after.as_ref(), row);
-        StoreSink::at_once(Encoding { sink: self, encode, recent: RecentNames::new() })
+        StoreSink::at_once(Encoding::new(self, encode))
     }
 
     fn prepare(&self, row: &Row) -> Result<Write, String> {
@@ -201,6 +202,13 @@ struct Encoding<F> {
     sink: RedisSink,
     encode: F,
     recent: RecentNames,
+    unfinished: UnfinishedPage,
+}
+
+impl<F> Encoding<F> {
+    fn new(sink: RedisSink, encode: F) -> Self {
+        Encoding { sink, encode, recent: RecentNames::new(), unfinished: UnfinishedPage::default() }
+    }
 }
 
 impl<F: Send + Sync + 'static> Connect for Encoding<F> {
@@ -283,6 +291,14 @@ impl<T, F: Fn(&T, &mut Row) -> Result<(), String> + Send + Sync + 'static> Store
         self.sink.redis.check_ownership()
     }
 
+    fn key_space(&self) -> Option<String> {
+        Some(self.sink.redis.key_space())
+    }
+
+    fn begin(&self, connection: &mut Connection, reading: u64) -> Result {
+        self.sink.redis.begin(connection, reading)
+    }
+
     fn note(&self, connection: &mut Connection, reading: u64, rows: &[Row]) -> Result {
         let redis = &self.sink.redis;
         let present = rows.iter().filter(|row| !row.is_deletion);
@@ -290,8 +306,8 @@ impl<T, F: Fn(&T, &mut Row) -> Result<(), String> + Send + Sync + 'static> Store
         redis.note(connection, reading, &keys)
     }
 
-    fn sweep(&self, connection: &mut Connection, reading: u64, version: &Version) -> Result<bool> {
-        self.sink.redis.sweep(connection, reading, &Fence::of(version))
+    fn sweep(&self, connection: &mut Connection, reading: u64, version: &Version) -> Result<Sweep> {
+        self.sink.redis.sweep(connection, reading, &Fence::of(version), &self.unfinished)
     }
 
     fn forget(&self, connection: &mut Connection, reading: u64) -> Result {

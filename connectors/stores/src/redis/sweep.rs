@@ -1,7 +1,8 @@
 //! Deletes the keys of a table that a reading has not brought again.
 //!
 //! A reading notes its keys in one set for each slot. A key and its set then lie on the same node of a cluster, where a script
-//! can check and delete it in one step. One more set has the readings of the table that are not forgotten.
+//! can check and delete it in one step. A hash counts the notes of each reading of the table:
+//! the server may evict any of these keys, and a sweep would then delete rows that the table has.
 
 use super::Redis;
 use super::connection::{Connection, Node, Request};
@@ -11,9 +12,14 @@ use redis::cluster_routing::Slot;
 use redis::{FromRedisValue, Value};
 use std::collections::HashMap;
 use std::sync::LazyLock;
+use tidegate_connectors::kit::store::Sweep;
 use tidegate_engine::error::Result;
+use tidegate_engine::sync::Mutex;
 
 const SWEEP: &str = include_str!("sweep.lua");
+
+/// Adds to the count of a reading, unless that is lost.
+const COUNT: &str = "if redis.call('HEXISTS', KEYS[1], ARGV[1]) == 1 then redis.call('HINCRBY', KEYS[1], ARGV[1], ARGV[2]) end";
 
 const SLOTS: usize = 16_384;
 
@@ -41,14 +47,15 @@ pub(super) struct Scan {
     cursor: u64,
 }
 
+/// The keys of a page whose sweep has failed, as it does while one of their slots moves.
+#[derive(Default)]
+pub(super) struct UnfinishedPage(Mutex<Vec<Vec<u8>>>);
+
 impl Redis {
     pub(super) fn check_ownership(&self) -> Result {
         if OWN_PREFIX.starts_with(&self.prefix) || self.prefix.starts_with(OWN_PREFIX) {
             return Err(self.mistake(
-                format_args!(
-                    "a sink that owns the prefix '{}' would delete the keys of others",
-                    self.prefix
-                ),
+                format_args!("the prefix '{}' can't be owned, as it includes the keys of others, or those in '{OWN_PREFIX}'", self.prefix),
                 "give its table a prefix of its own, such as 'orders:'",
             ));
         }
@@ -67,31 +74,66 @@ impl Redis {
         Ok(true)
     }
 
+    pub(super) fn begin(&self, connection: &mut Connection, reading: u64) -> Result {
+        let readings = self.readings();
+        let request =
+            Request::new(&readings, redis::cmd("HSETNX").arg(&readings).arg(reading).arg(0));
+        connection.send_one(self, request).map(drop)
+    }
+
     pub(super) fn note(
         &self,
         connection: &mut Connection,
         reading: u64,
         keys: &[String],
     ) -> Result {
+        let requests: Vec<_> =
+            keys.iter().map(|key| Request::of("SADD", notes_of(reading, key), key)).collect();
+        let added = self.sum(connection, &requests)?;
+
+        // After a crash in between, the count is too low, which raises no false alarm.
         let readings = self.readings();
-        let mut requests = vec![Request::of("SADD", &readings, reading)];
-        requests.extend(keys.iter().map(|key| Request::of("SADD", notes_of(reading, key), key)));
-        connection.send_all(self, &requests).map(drop)
+        let count = call_of(COUNT, vec![readings.as_bytes()], None, |command| {
+            _ = command.arg(reading).arg(added)
+        });
+        connection.send_one(self, count).map(drop)
     }
 
-    /// Sweeps the next page of keys. Returns `true` if there is none.
+    /// Sweeps the next page of keys.
     pub(super) fn sweep(
         &self,
         connection: &mut Connection,
         reading: u64,
         fence: &Fence,
-    ) -> Result<bool> {
+        unfinished: &UnfinishedPage,
+    ) -> Result<Sweep> {
         let mut scan = match connection.scan.take() {
             Some(scan) => scan,
-            None => self.begin_sweep(connection, reading)?,
+            None if self.has_all_notes(connection, reading)? => self.begin_sweep(connection)?,
+            None => return Ok(Sweep::NotesAreGone),
         };
-        let Some(keys) = self.next_page(connection, &mut scan)? else { return Ok(true) };
 
+        // Other pages would succeed, and so hide that the outage of this one lasts.
+        let mut keys = unfinished.0.lock().clone();
+        if keys.is_empty() {
+            let Some(page) = self.next_page(connection, &mut scan)? else { return Ok(Sweep::Done) };
+            keys = page;
+        }
+        unfinished.0.lock().clone_from(&keys);
+        self.delete_unnoted(connection, reading, fence, keys)?;
+        unfinished.0.lock().clear();
+
+        connection.scan = Some(scan);
+        Ok(Sweep::Unfinished)
+    }
+
+    fn delete_unnoted(
+        &self,
+        connection: &mut Connection,
+        reading: u64,
+        fence: &Fence,
+        keys: Vec<Vec<u8>>,
+    ) -> Result {
         // Most keys stay, and need no script.
         let asked: Vec<_> =
             keys.iter().map(|key| Request::of("SISMEMBER", notes_of(reading, key), key)).collect();
@@ -105,31 +147,29 @@ impl Redis {
             let keys = pairs.iter().flat_map(|(notes, key)| [&key[..], notes.as_bytes()]);
             call_of(SWEEP, keys.collect(), fence, |command| _ = command.arg(self.key_type()))
         });
-        connection.send_all(self, &calls.collect::<Vec<_>>())?;
-
-        connection.scan = Some(scan);
-        Ok(false)
+        connection.send_all(self, &calls.collect::<Vec<_>>()).map(drop)
     }
 
     pub(super) fn forget(&self, connection: &mut Connection, reading: u64) -> Result {
-        let readings = self.readings();
-        let mut requests = vec![Request::of("SREM", &readings, reading)];
-        requests.extend(TAGS.values().map(|tag| Request::about("UNLINK", notes_in(reading, *tag))));
+        let mut requests = vec![Request::of("HDEL", self.readings(), reading)];
+        requests.extend(about_all_notes("UNLINK", reading));
         connection.send_all(self, &requests).map(drop)
     }
 
-    /// Returns the scan of a sweep, and removes the notes that are left of jobs that have ended during a reading.
-    fn begin_sweep(&self, connection: &mut Connection, reading: u64) -> Result<Scan> {
-        let known = connection.send_one(self, Request::about("SMEMBERS", self.readings()))?;
-        let known: Vec<u64> = self.read(known)?;
-        // An old checkpoint may repeat a sweep whose notes are gone.
-        if !known.contains(&reading) {
-            return Ok(Scan { nodes: Vec::new(), cursor: 0 });
-        }
-        for abandoned in known.into_iter().filter(|other| *other != reading) {
-            self.forget(connection, abandoned)?;
+    /// Returns `true` if no note of a reading is lost. It then removes those of jobs that have ended during another reading.
+    fn has_all_notes(&self, connection: &mut Connection, reading: u64) -> Result<bool> {
+        let counts = connection.send_one(self, Request::about("HGETALL", self.readings()))?;
+        let mut counts: HashMap<u64, u64> = self.read(counts)?;
+        let Some(noted) = counts.remove(&reading) else { return Ok(false) };
+        if self.sum(connection, &about_all_notes("SCARD", reading))? < noted {
+            return Ok(false);
         }
 
+        counts.into_keys().try_for_each(|abandoned| self.forget(connection, abandoned))?;
+        Ok(true)
+    }
+
+    fn begin_sweep(&self, connection: &mut Connection) -> Result<Scan> {
         let mut nodes = self.all_nodes(connection)?;
         // A key that moves to a node that is already searched is found in the second round.
         if self.is_cluster {
@@ -138,11 +178,16 @@ impl Redis {
         Ok(Scan { nodes, cursor: 0 })
     }
 
+    /// Returns the sum of the answers to some requests.
+    fn sum(&self, connection: &mut Connection, requests: &[Request]) -> Result<u64> {
+        let answers = connection.send_all(self, requests)?;
+        answers.into_iter().map(|answer| self.read::<u64>(answer)).sum()
+    }
+
     /// Returns each node with keys. Asking about each slot finds them without the right to `CLUSTER`.
     fn all_nodes(&self, connection: &mut Connection) -> Result<Vec<Node>> {
         if self.is_cluster {
-            let probes = TAGS.values().map(|tag| Request::about("TYPE", notes_in(0, *tag)));
-            connection.send_all(self, &probes.collect::<Vec<_>>())?;
+            connection.send_all(self, &about_all_notes("TYPE", 0))?;
         }
         Ok(connection.known_nodes())
     }
@@ -189,6 +234,11 @@ impl Redis {
 /// Returns the set in which a reading notes a key.
 fn notes_of(reading: u64, key: impl AsRef<[u8]>) -> String {
     notes_in(reading, TAGS[&Slot::for_key(key)])
+}
+
+/// Returns a command for each set of a reading.
+fn about_all_notes(command: &str, reading: u64) -> Vec<Request> {
+    TAGS.values().map(|tag| Request::about(command, notes_in(reading, *tag))).collect()
 }
 
 fn notes_in(reading: u64, tag: u32) -> String {

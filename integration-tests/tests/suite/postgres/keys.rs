@@ -12,7 +12,8 @@ use tidegate::prelude::*;
 
 const DOMAINS: &str = "
     CREATE DOMAIN email AS text CHECK (VALUE IS NOT NULL AND VALUE LIKE '%@%'); CREATE DOMAIN needed AS int NOT NULL;
-    CREATE DOMAIN short AS varchar(3); CREATE DOMAIN code AS short; CREATE TYPE mood AS ENUM ('glad', 'sad')";
+    CREATE DOMAIN short AS varchar(3); CREATE DOMAIN code AS short; CREATE TYPE mood AS ENUM ('glad', 'sad');
+    CREATE EXTENSION ltree; CREATE EXTENSION citext";
 
 /// Each has a type, a wider one, and values. The first two values fit the type, and the third one fits only the wider.
 const TYPES: [(&str, &str, [&str; 4]); 15] = [
@@ -323,21 +324,35 @@ fn a_key_reaches_the_index_below_a_view_and_no_table_is_scanned_for_each_key() {
         "CREATE SEQUENCE reads; CREATE FUNCTION counted(int) RETURNS bool LANGUAGE sql STABLE COST 0.001 AS 'SELECT nextval(''reads'') > $1 * 0';
          CREATE TABLE orders AS SELECT n % 2000 AS id, n FROM generate_series(1, 20000) n; ANALYZE orders;
          CREATE VIEW sums AS SELECT id, sum(n)::int AS n FROM orders WHERE counted(n) GROUP BY id;
-         CREATE VIEW firsts AS SELECT DISTINCT ON (id) * FROM orders WHERE counted(n) ORDER BY id, n",
+         CREATE VIEW firsts AS SELECT DISTINCT ON (id) * FROM orders WHERE counted(n) ORDER BY id, n;
+         CREATE TABLE people AS SELECT generate_series(0, 1999) AS id; ALTER TABLE people ADD PRIMARY KEY (id); ANALYZE people;
+         CREATE VIEW pairs AS SELECT people.id, n FROM people JOIN (SELECT * FROM orders WHERE counted(n)) o ON o.id = people.id",
     );
-    let keys: Vec<Key> = (0..5).map(|id| [("id".to_owned(), id.to_string())].into()).collect();
+    let keys: Vec<Key> = (0..100).map(|id| [("id".to_owned(), id.to_string())].into()).collect();
 
-    for (statement, reads) in [("", 20_000), ("CREATE INDEX ON orders (id)", 50)] {
+    for (statement, most_reads) in [("", 20_000), ("CREATE INDEX ON orders (id)", 1000)] {
         database.execute(statement);
-        for view in ["sums", "firsts"] {
+        for view in ["sums", "firsts", "pairs"] {
             let mut lookup = database.open(view, &["id"]).unwrap();
             let before = database.numbers("SELECT nextval('reads')")[0];
-            assert_eq!(lookup.find(&keys).unwrap().concat().len(), keys.len());
-            assert_eq!(
-                database.numbers("SELECT last_value FROM reads"),
-                [before + reads],
-                "{view} from {before}"
-            );
+            assert!(lookup.find(&keys).unwrap().iter().all(|rows| !rows.is_empty()));
+
+            let reads = database.numbers("SELECT last_value FROM reads")[0] - before;
+            assert!(reads <= most_reads, "{view}: {reads} rows");
         }
     }
+}
+
+#[test]
+fn the_types_of_extensions_keep_their_rules_for_any_role() {
+    let Some(mut database) = Database::new() else { return };
+    database.execute(&format!(
+        "CREATE TABLE names AS SELECT 'Ann'::citext AS id, 1 AS n; CREATE TABLE paths AS SELECT 'a.b'::ltree AS id, 2 AS n;
+         ALTER ROLE {} SET search_path = elsewhere",
+        database.name
+    ));
+
+    assert_eq!(database.open("public.names", &["id"]).unwrap().find_id("ANN"), Ok(vec![1]));
+    let mut paths = database.open("public.paths", &["id"]).unwrap();
+    assert_eq!(["a.b", "a b!"].map(|key| paths.find_id(key)), [Ok(vec![2]), Ok(vec![])]);
 }

@@ -168,7 +168,8 @@ fn the_future_of_a_source_knows_the_columns_and_a_thread_of_its_own_does_not() {
         |json| async move { tokio::task::spawn_blocking(move || read_json(json)).await.unwrap() };
     assert_eq!(run_async(in_pool, "SELECT * FROM i"), Ok(json!([false, row])));
 
-    let in_thread = |json| async move { std::thread::spawn(move || read_json(json)).join().unwrap() };
+    let in_thread =
+        |json| async move { std::thread::spawn(move || read_json(json)).join().unwrap() };
     let error = run_async(in_thread, "SELECT * FROM i").unwrap_err();
     assert!(error.message().contains("doesn't know the columns"), "{error}");
 }
