@@ -322,15 +322,15 @@ fn a_key_reaches_the_index_below_a_view_and_no_table_is_scanned_for_each_key() {
     let Some(mut database) = Database::new() else { return };
     database.execute(
         "CREATE SEQUENCE reads; CREATE FUNCTION counted(int) RETURNS bool LANGUAGE sql STABLE COST 0.001 AS 'SELECT nextval(''reads'') > $1 * 0';
-         CREATE TABLE orders AS SELECT n % 2000 AS id, n FROM generate_series(1, 20000) n; ANALYZE orders;
+         CREATE TABLE orders AS SELECT n % 10000 AS id, n FROM generate_series(1, 100000) n; ANALYZE orders;
          CREATE VIEW sums AS SELECT id, sum(n)::int AS n FROM orders WHERE counted(n) GROUP BY id;
          CREATE VIEW firsts AS SELECT DISTINCT ON (id) * FROM orders WHERE counted(n) ORDER BY id, n;
-         CREATE TABLE people AS SELECT generate_series(0, 1999) AS id; ALTER TABLE people ADD PRIMARY KEY (id); ANALYZE people;
+         CREATE TABLE people AS SELECT generate_series(0, 9999) AS id; ALTER TABLE people ADD PRIMARY KEY (id); ANALYZE people;
          CREATE VIEW pairs AS SELECT people.id, n FROM people JOIN (SELECT * FROM orders WHERE counted(n)) o ON o.id = people.id",
     );
     let keys: Vec<Key> = (0..100).map(|id| [("id".to_owned(), id.to_string())].into()).collect();
 
-    for (statement, most_reads) in [("", 20_000), ("CREATE INDEX ON orders (id)", 1000)] {
+    for (statement, most_reads) in [("", 100_000), ("CREATE INDEX ON orders (id)", 1000)] {
         database.execute(statement);
         for view in ["sums", "firsts", "pairs"] {
             let mut lookup = database.open(view, &["id"]).unwrap();
