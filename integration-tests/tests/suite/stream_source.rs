@@ -89,7 +89,7 @@ struct Server {
 impl Server {
     /// Returns `None` if another program has taken the port first.
     fn try_start() -> Option<Self> {
-        let address = TcpListener::bind("127.0.0.1:0").ok()?.local_addr().ok()?;
+        let address = TcpListener::bind(("127.0.0.1", 0)).ok()?.local_addr().ok()?;
         let options =
             format!("--bind 127.0.0.1 --port {} --requirepass {PASSWORD}", address.port());
         let mut command = Command::new("redis-server");
