@@ -96,11 +96,14 @@ impl Server {
         command.args(options.split(' ')).args(["--save", ""]).stdout(Stdio::piped());
 
         let mut process = command.spawn().expect("redis-server is installed");
-        let mut log = BufReader::new(process.stdout.as_mut()?).lines().map_while(Result::ok);
-        log.find(|line| line.contains("Ready to accept"))?;
+        let log = BufReader::new(process.stdout.as_mut().expect("it is piped"));
+        if !log.lines().map_while(Result::ok).any(|line| line.contains("Ready to accept")) {
+            process.wait().expect("it has ended");
+            return None;
+        }
 
-        let client =
-            Client::open(format!("redis://:{PASSWORD}@{address}")).ok()?.get_connection().ok()?;
+        let client = Client::open(format!("redis://:{PASSWORD}@{address}"));
+        let client = client.and_then(|client| client.get_connection()).expect("it answers");
         Some(Server { process, address: address.to_string(), client })
     }
 
