@@ -3,6 +3,7 @@
 use crate::{from_json, new_rows, to_json};
 use std::fs::{self, File};
 use std::io::Write;
+use std::marker::PhantomData;
 use tidegate::prelude::*;
 use tidegate::testing::TempDir;
 use tidegate::testing::connectors::*;
@@ -15,11 +16,12 @@ mod source {
     super::source_suite!(super::Folders: values, kills, old_run, bad_record, mistakes, other_target, expired_input);
 }
 
-pub struct Folders(TempDir);
+/// Folders for the tests of a connector; by default, of those for files.
+pub struct Folders<Connector = ()>(TempDir, PhantomData<Connector>);
 
-impl Fixture for Folders {
+impl<Connector: 'static> Fixture for Folders<Connector> {
     fn start() -> Option<Self> {
-        TempDir::new().ok().map(Folders)
+        Some(Folders(TempDir::new().expect("there is room"), PhantomData))
     }
 
     fn address(&self) -> Option<String> {

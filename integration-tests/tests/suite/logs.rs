@@ -1,5 +1,6 @@
 //! A log with several partitions that end: the files of a folder, of which one has a single record.
 
+use crate::files::Folders;
 use crate::{assert_fails, to_json};
 use std::fs::{self, OpenOptions};
 use std::io::Write;
@@ -10,7 +11,7 @@ use tidegate::prelude::*;
 use tidegate::testing::connectors::*;
 use tidegate::testing::{self, TempDir};
 
-source_suite!(Folders: kills, bad_record, mistakes, other_target);
+source_suite!(Folders<Folder>: kills, bad_record, mistakes, other_target);
 
 struct Folder(PathBuf);
 
@@ -68,35 +69,13 @@ impl Log for Folder {
     }
 }
 
-struct Folders(TempDir);
-
 fn append(folder: &str, id: i64, line: &str) {
     let file = if id == 0 { "0".to_owned() } else { (1 + id % 2).to_string() };
     let file = OpenOptions::new().create(true).append(true).open(Path::new(folder).join(file));
     file.and_then(|mut file| write!(file, "{line}\n\n")).expect("there is room");
 }
 
-impl Fixture for Folders {
-    fn start() -> Option<Self> {
-        Some(Folders(TempDir::new().expect("there is room")))
-    }
-
-    fn address(&self) -> Option<String> {
-        None
-    }
-
-    fn create(&mut self, unique: &str) -> String {
-        let folder = self.0.path().join(unique);
-        fs::create_dir(&folder).expect("it is new");
-        folder.display().to_string()
-    }
-
-    fn mistakes(&self) -> &[Mistake] {
-        &[Mistake::Table]
-    }
-}
-
-impl SourceFixture for Folders {
+impl SourceFixture for Folders<Folder> {
     fn read(target: &Target, env: &StreamEnv) -> Result<DataStream<Sample>> {
         let source = LogSource::new(Folder(target.table.clone().into())).with_end();
         Ok(env.source("folder", source.on_error(target.on_error())).boxed())
