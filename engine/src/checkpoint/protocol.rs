@@ -62,8 +62,8 @@ pub enum Outcome {
     Published,
     /// The checkpoint is not recorded and never will be.
     Failed(String),
-    /// The outcome is not known yet.
-    Unknown,
+    /// The outcome is not known yet, because of this error.
+    Unknown(String),
 }
 
 /// An event for the coordinator. `F` describes the file that a subtask has written. Only the

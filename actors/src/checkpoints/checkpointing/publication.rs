@@ -21,6 +21,12 @@ fn taken_over() -> TakenOver {
     TakenOver(fencing::taken_over())
 }
 
+/// Logs an error that leaves the outcome of a publication unknown.
+fn unknown(id: CheckpointId, error: &CheckpointError) -> Outcome {
+    tracing::warn!(checkpoint = id.0, "{error}");
+    Outcome::Unknown(error.to_string())
+}
+
 /// The result of a publication.
 pub(crate) type Published = Result<Outcome, TakenOver>;
 
@@ -72,11 +78,8 @@ impl Checkpointing {
 
         match published {
             Ok(()) => Outcome::Published,
-            Err(error) => {
-                // The metadata may be stored although there was an error, or be stored later; `look_up` finds out.
-                tracing::warn!(checkpoint = metadata.id.0, "{error}");
-                Outcome::Unknown
-            }
+            // The metadata may be stored although there was an error, or be stored later; `look_up` finds out.
+            Err(error) => unknown(metadata.id, &error),
         }
     }
 
@@ -123,10 +126,7 @@ impl Checkpointing {
             Ok(Resolution::Failed(reason)) => Ok(Outcome::Failed(reason)),
             // Another process has published its own checkpoint under this number.
             Err(CheckpointError::Exists { .. }) => Err(taken_over()),
-            Err(error) => {
-                tracing::warn!(checkpoint = metadata.id.0, "{error}");
-                Ok(Outcome::Unknown)
-            }
+            Err(error) => Ok(unknown(metadata.id, &error)),
         }
     }
 
@@ -147,7 +147,7 @@ impl Checkpointing {
         if target.storage.resolve_publication(&path, &metadata.encode())? {
             Ok(Resolution::Published)
         } else {
-            Ok(Resolution::Failed("its metadata could not be written".to_owned()))
+            Ok(Resolution::Failed("its metadata is not stored".to_owned()))
         }
     }
 
@@ -167,10 +167,7 @@ impl Checkpointing {
                 outcome => Ok(outcome),
             },
             Ok(true) => Err(taken_over()),
-            Err(error) => {
-                tracing::warn!(checkpoint = metadata.id.0, "{error}");
-                Ok(Outcome::Unknown)
-            }
+            Err(error) => Ok(unknown(metadata.id, &error)),
         }
     }
 
@@ -194,7 +191,9 @@ impl Checkpointing {
                 "could not complete checkpoint {id} in {location}: the cluster has recorded the later checkpoint {newest} of \
                  this job; if no other run has taken over, bring that one back and start a new job from it with --restore PATH"
             )))),
-            Recording::Unknown => Ok(Outcome::Unknown),
+            Recording::Unknown => {
+                Ok(Outcome::Unknown("the cluster has not confirmed the checkpoint".to_owned()))
+            }
         }
     }
 
@@ -222,13 +221,13 @@ impl Checkpointing {
             Ok(true) => return Outcome::Published,
             Ok(false) | Err(CheckpointError::Exists { .. }) => {}
             // The record may still arrive, so the savepoint must stay. The next `look_up` records it again.
-            Err(_) => return Outcome::Unknown,
+            Err(_) => return Outcome::Unknown(error.to_string()),
         }
 
         // Without the record, the next run would start from an older checkpoint, so the savepoint must fail too.
         match target.storage.delete(&join(&target.folder, METADATA)) {
             Ok(()) => Outcome::Failed(error.to_string()),
-            Err(_) => Outcome::Unknown,
+            Err(_) => Outcome::Unknown(error.to_string()),
         }
     }
 }

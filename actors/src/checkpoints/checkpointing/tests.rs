@@ -4,8 +4,8 @@ use super::*;
 use crate::checkpoints::fencing::FencingToken;
 use crate::checkpoints::ledger::Recording;
 use std::collections::VecDeque;
-use tidegate_engine::checkpoint::CheckpointMetadata;
 use tidegate_engine::checkpoint::storage::publish;
+use tidegate_engine::checkpoint::{CheckpointMetadata, Outcome};
 use tidegate_engine::testing::MemoryStorage;
 
 /// A ledger that gives these answers, and the last one again and again.
@@ -112,13 +112,29 @@ fn an_attempt_stops_waiting_when_the_job_is_cancelled_or_taken_over() {
     assert!(error.to_string().contains("another run"), "{error}");
 }
 
+#[test]
+fn a_publication_on_a_full_disk_names_the_path_the_cause_and_the_remedy() {
+    let storage = Arc::new(MemoryStorage::default());
+    let checkpointing = Checkpointing::new(storage.clone());
+    let token = FencingToken::acquire(storage.clone()).expect("a token");
+    storage.set_room(0);
+    let target = CheckpointLocation { storage, folder: "chk-1".to_owned() };
+
+    let published = checkpointing.publish(&target, &metadata(1), &token);
+    let Ok(Outcome::Unknown(error)) = published else { panic!("{published:?}") };
+    for part in ["chk-1/_metadata", "no room is left", "call set_room"] {
+        assert!(error.contains(part), "{error}");
+    }
+    let found = checkpointing.look_up(&target, &metadata(1), &token);
+    assert!(matches!(found, Ok(Outcome::Failed(_))), "{found:?}");
+}
+
 #[cfg(feature = "s3")]
 mod in_a_store {
     use super::*;
     use crate::checkpoint_storage::s3_mock::{MockS3, Reaction};
     use crate::checkpoint_storage::{Storage, open_mock};
     use std::time::Duration;
-    use tidegate_engine::checkpoint::Outcome;
 
     /// Publishes a checkpoint, and looks it up until its outcome is known.
     fn publish_until_known(
@@ -130,7 +146,7 @@ mod in_a_store {
         let mut published = checkpointing.publish(target, metadata, &token);
         for _ in 0..100 {
             match published {
-                Ok(Outcome::Unknown) => {
+                Ok(Outcome::Unknown(_)) => {
                     published = checkpointing.look_up(target, metadata, &token);
                 }
                 Ok(known) => return known,

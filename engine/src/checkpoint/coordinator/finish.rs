@@ -86,9 +86,13 @@ impl<F: Clone> Coordinator<F> {
 
         match outcome {
             Outcome::Published => self.complete(index, now, out),
-            Outcome::Failed(reason) => self.abort(index, &reason, now, out),
-            Outcome::Unknown => {
+            Outcome::Failed(reason) => {
+                let reason = self.pending[index].with_cause(&reason);
+                self.abort(index, &reason, now, out);
+            }
+            Outcome::Unknown(error) => {
                 let pending = &mut self.pending[index];
+                pending.first_error.get_or_insert(error);
                 // The first lookup follows immediately. Later ones wait, because the registry seems to be down.
                 if pending.stage == Stage::Publishing {
                     pending.stage = Stage::Resolving;
@@ -229,7 +233,7 @@ impl<F: Clone> Coordinator<F> {
         if !self.has_failed() {
             out.push(Action::Notify(Notice::Aborted { id }));
             // At this notice, subtasks also drop their snapshots of earlier checkpoints, which would only time out.
-            let reason = format!("it was aborted together with checkpoint {id}");
+            let reason = format!("it was aborted together with checkpoint {id}: {reason}");
             self.end_older(id, &reason, now, out);
         }
 

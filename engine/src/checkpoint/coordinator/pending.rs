@@ -85,6 +85,8 @@ pub(super) struct Pending<F> {
     pub snapshots: BTreeMap<SubtaskRef, F>,
     /// The delay before the outcome is looked up again.
     pub resolve_pause: Duration,
+    /// The first error that left the outcome unknown. A lookup only finds that the metadata is missing, and not why.
+    pub first_error: Option<String>,
 }
 
 impl<F: Clone> Pending<F> {
@@ -98,6 +100,7 @@ impl<F: Clone> Pending<F> {
             alignment: AlignmentType::Aligned,
             unaligned_at: Timestamp::MAX,
             snapshots: BTreeMap::new(),
+            first_error: None,
             resolve_pause: RESOLVE_DELAY,
         }
     }
@@ -133,6 +136,14 @@ impl<F: Clone> Pending<F> {
             // No timeout: the checkpoint may be recorded already, so it must not be aborted.
             Stage::Publishing | Stage::Resolving => Timestamp::MAX,
             Stage::Unknown { again } => again,
+        }
+    }
+
+    /// Adds the error of its publication to a reason, if there was one.
+    pub fn with_cause(&self, reason: &str) -> String {
+        match &self.first_error {
+            Some(error) if error != reason => format!("{reason}, after this error: {error}"),
+            _ => reason.to_owned(),
         }
     }
 

@@ -90,8 +90,8 @@ impl<F: Clone> Coordinator<F> {
             let missing =
                 self.subtasks.iter().find(|subtask| !pending.snapshots.contains_key(subtask));
             // All subtasks may have answered, because a checkpoint waits while an earlier one is published.
-            let who =
-                missing.map_or("the publication of an earlier one".into(), ToString::to_string);
+            let earlier = || self.pending[0].with_cause("the publication of an earlier one");
+            let who = missing.map_or_else(earlier, ToString::to_string);
             let after = Duration::from_millis(pending.expires.0.abs_diff(pending.triggered.0));
             let reason = format!(
                 "not complete after {after:?}: {acknowledged} of {total} subtasks had answered, still waiting \

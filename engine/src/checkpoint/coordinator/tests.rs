@@ -97,6 +97,10 @@ fn completed(n: u64, last: bool) -> Action<u64> {
     Action::Notify(Notice::Completed { id: id(n), last })
 }
 
+fn unknown() -> Outcome {
+    Outcome::Unknown("no space left".to_owned())
+}
+
 fn aborted(n: u64) -> Action<u64> {
     Action::Notify(Notice::Aborted { id: id(n) })
 }
@@ -173,15 +177,58 @@ fn an_unknown_outcome_is_looked_up_until_it_is_known() {
     rig.acknowledge(1, 0);
     rig.acknowledge(1, 1);
     let look = Action::Resolve { id: id(1) };
-    assert_eq!(rig.outcome(1, Outcome::Unknown), std::slice::from_ref(&look));
-    assert_eq!(rig.outcome(1, Outcome::Unknown), []);
+    assert_eq!(rig.outcome(1, unknown()), std::slice::from_ref(&look));
+    assert_eq!(rig.outcome(1, unknown()), []);
     assert_eq!(rig.coordinator.next_wakeup(), Timestamp(200));
     assert_eq!(rig.tick(200), std::slice::from_ref(&look));
-    assert_eq!(rig.outcome(1, Outcome::Unknown), []);
+    assert_eq!(rig.outcome(1, unknown()), []);
     assert_eq!(rig.tick(399), []);
     assert_eq!(rig.decline(1, Phase::Async), [], "too late to decline");
     assert_eq!(rig.tick(400), [look]);
     assert_eq!(rig.outcome(1, Outcome::Published), [completed(1, false)]);
+}
+
+/// Returns the reason for which the latest checkpoint has failed.
+fn last_failure(rig: &Rig) -> String {
+    rig.coordinator.history().latest.failed.clone().unwrap().failure_message.unwrap()
+}
+
+#[test]
+fn a_failure_after_an_unknown_outcome_has_the_first_error() {
+    let mut rig = Rig::new(CheckpointSettings { tolerable_failures: 0, ..every_100_ms() });
+    rig.tick(100);
+    rig.acknowledge(1, 0);
+    rig.acknowledge(1, 1);
+    rig.outcome(1, unknown());
+    rig.outcome(1, Outcome::Unknown("the lookup has failed".to_owned()));
+    rig.tick(200);
+
+    let actions = rig.outcome(1, Outcome::Failed("it is missing".to_owned()));
+    let reason = "1 checkpoints failed in a row and 0 are tolerated; the last one: it is missing, after this error: no space left";
+    assert!(actions.contains(&Action::FailJob(reason.to_owned())), "{actions:?}");
+}
+
+#[test]
+fn a_checkpoint_that_fails_because_of_another_one_has_its_cause() {
+    let two_at_once = || {
+        let mut rig = Rig::new(CheckpointSettings { max_concurrent: 2, ..every_100_ms() });
+        rig.tick(100);
+        rig.tick(200);
+        rig
+    };
+
+    let mut rig = two_at_once();
+    for (n, subtask) in [(1, 0), (1, 1), (2, 0), (2, 1)] {
+        rig.acknowledge(n, subtask);
+    }
+    rig.outcome(1, unknown());
+    rig.tick(1_200);
+    assert!(last_failure(&rig).ends_with("an earlier one, after this error: no space left"));
+
+    let mut rig = two_at_once();
+    rig.decline(2, Phase::Async);
+    let first = rig.coordinator.history().history.iter().find(|figures| figures.id == id(1));
+    assert!(first.unwrap().failure_message.as_ref().unwrap().ends_with("no space left"));
 }
 
 #[test]
@@ -270,7 +317,7 @@ fn a_failed_attempt_ends_only_after_its_publication() {
     rig.acknowledge(1, 1);
     let gone = Event::SubtaskGone { subtask: who(0) };
     assert_eq!(rig.at(120, gone), []);
-    assert_eq!(rig.outcome(1, Outcome::Unknown), [Action::Resolve { id: id(1) }]);
+    assert_eq!(rig.outcome(1, unknown()), [Action::Resolve { id: id(1) }]);
     assert_eq!(rig.outcome(1, Outcome::Published), [Action::PublicationsFinished]);
     assert!(rig.coordinator.retained().eq([id(1)]));
 }

@@ -36,7 +36,9 @@ impl Publisher {
         (dice, faults): (&mut Dice, bool),
     ) -> Option<(CheckpointId, Outcome)> {
         let (id, outcome) = match self.0.front_mut()? {
-            Work::Resolve(id) if faults && dice.roll(3) == 0 => (*id, Outcome::Unknown),
+            Work::Resolve(id) if faults && dice.roll(3) == 0 => {
+                (*id, Outcome::Unknown("no answer".to_owned()))
+            }
             Work::Resolve(id) => {
                 registry.sync(disk);
                 let gone = || Outcome::Failed("it was never recorded".into());
@@ -52,13 +54,13 @@ impl Publisher {
                     1..=3 if fault => (id, Outcome::Failed("no space left".into())),
                     1..=3 => return None,
                     // It is recorded, or the answer is lost on the way there ...
-                    4 if fault => (id, Outcome::Unknown),
+                    4 if fault => (id, Outcome::Unknown("no answer".to_owned())),
                     4 => {
                         registry.append(publication.clone());
                         return None;
                     }
                     // ... or back.
-                    _ if fault => (id, Outcome::Unknown),
+                    _ if fault => (id, Outcome::Unknown("no answer".to_owned())),
                     _ => {
                         registry.sync(disk);
                         (id, Outcome::Published)

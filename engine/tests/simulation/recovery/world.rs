@@ -306,7 +306,7 @@ impl World {
         let dice = (&mut self.dice, faults);
         let told = self.publisher.step(&mut self.registry, &self.disk, dice);
         if let (Some((id, outcome)), Some(attempt)) = (told, &self.attempt) {
-            if outcome == tidegate_engine::checkpoint::Outcome::Unknown {
+            if matches!(outcome, tidegate_engine::checkpoint::Outcome::Unknown(_)) {
                 self.tally.count("unknown outcomes", 1);
             }
             let event = Event::MetadataPublished { id, outcome };

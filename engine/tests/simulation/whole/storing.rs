@@ -94,7 +94,7 @@ impl World {
         };
         let found = read_metadata(&*self.storage, &attempt.folders[&id]).is_ok();
         let outcome = if self.happens(4) {
-            Outcome::Unknown
+            Outcome::Unknown("no answer".to_owned())
         } else if found {
             Outcome::Published
         } else {
@@ -140,7 +140,10 @@ impl World {
         let (id, kind) = (publication.id, publication.kind);
         if self.happens(30) {
             self.count("unknown outcomes");
-            return self.handle(Event::MetadataPublished { id, outcome: Outcome::Unknown });
+            return self.handle(Event::MetadataPublished {
+                id,
+                outcome: Outcome::Unknown("no answer".to_owned()),
+            });
         }
         let Some(attempt) = &self.attempt else {
             return;
@@ -180,7 +183,7 @@ impl World {
         let mut outcome = Outcome::Published;
         if self.happens(30) {
             self.count("unknown outcomes");
-            outcome = Outcome::Unknown;
+            outcome = Outcome::Unknown("no answer".to_owned());
         }
         self.handle(Event::MetadataPublished { id, outcome });
     }
