@@ -5,14 +5,9 @@ use super::error::HttpError;
 use super::unanswered::UnansweredKeys;
 use super::{HttpAnswer, MAX_ANSWER_BYTES};
 use crate::kit::Tls;
-use crate::kit::http::client_for;
-use jiff::Timestamp;
-use jiff::civil::DateTime;
-use jiff::fmt::rfc2822::DateTimeParser;
-use jiff::tz::TimeZone;
+use crate::kit::http::{client_for, retry_after};
 use reqwest::header::{
-    CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, DATE, HeaderMap, HeaderName, HeaderValue, LOCATION,
-    RETRY_AFTER,
+    CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, LOCATION,
 };
 use reqwest::redirect::Policy;
 use reqwest::{Client, Method, Response, StatusCode, Url};
@@ -293,18 +288,18 @@ impl Connection {
             StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_EARLY | StatusCode::TOO_MANY_REQUESTS => {
                 HttpError::transient(
                     format_args!("{url} answered {status}"),
-                    pause(response.headers()),
+                    retry_after(response.headers()),
                 )
             }
             StatusCode::CONFLICT if is_repeated => HttpError::transient(
                 format_args!(
                     "{url} answered {status}, as it still processes an earlier request with the same Idempotency-Key"
                 ),
-                pause(response.headers()).or(Some(IN_PROGRESS_RETRY_DELAY)),
+                retry_after(response.headers()).or(Some(IN_PROGRESS_RETRY_DELAY)),
             ),
             _ if status.is_server_error() => HttpError::transient(
                 format_args!("{url} answered {status}"),
-                pause(response.headers()),
+                retry_after(response.headers()),
             ),
             _ => {
                 // The answer often names the problem of the record.
@@ -319,59 +314,9 @@ impl Connection {
     }
 }
 
-/// Reads a date in one of the three forms of RFC 9110, which are all in UTC.
-fn parse_date(text: &str) -> Option<Timestamp> {
-    if let Ok(date) = DateTimeParser::new().parse_timestamp(text) {
-        return Some(date);
-    }
-
-    // The forms of RFC 850 and of `asctime` in C.
-    let older = ["%A, %d-%b-%y %H:%M:%S GMT", "%a %b %e %H:%M:%S %Y"];
-    let date = older.iter().find_map(|form| DateTime::strptime(form, text).ok())?;
-    TimeZone::UTC.to_timestamp(date).ok()
-}
-
-/// Returns the pause that a service asks for: a number of seconds, or a date.
-fn pause(headers: &HeaderMap) -> Option<Duration> {
-    let text = |name| headers.get(name)?.to_str().ok();
-    let after = text(RETRY_AFTER)?;
-    if let Ok(seconds) = after.parse() {
-        return Some(Duration::from_secs(seconds));
-    }
-
-    // Compare the date with the service's own clock, which may differ from ours.
-    let now = text(DATE).and_then(parse_date).unwrap_or_else(Timestamp::now);
-    // A date in the past means now.
-    Some(parse_date(after)?.duration_since(now).try_into().unwrap_or_default())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn pause_of(after: &str) -> Option<Duration> {
-        let mut headers = HeaderMap::new();
-        let date = HeaderValue::from_static("Wed, 21 Oct 2015 07:28:00 GMT");
-        headers.insert(DATE, date);
-        headers.insert(RETRY_AFTER, after.parse().unwrap());
-        pause(&headers)
-    }
-
-    #[test]
-    fn a_service_asks_for_a_pause_in_seconds_or_by_date() {
-        assert_eq!(pause_of("120"), Some(Duration::from_secs(120)));
-        let date = "Wed, 21 Oct 2015 07:28:09 GMT";
-        assert_eq!(pause_of(date), Some(Duration::from_secs(9)));
-        for older in ["Wednesday, 21-Oct-15 07:28:09 GMT", "Wed Oct 21 07:28:09 2015"] {
-            assert_eq!(pause_of(older), Some(Duration::from_secs(9)), "{older}");
-        }
-        let first = "Sun Nov  1 07:28:00 2015";
-        assert_eq!(pause_of(first), Some(Duration::from_secs(11 * 86_400)));
-        let past = "Wed, 21 Oct 2015 07:00:00 GMT";
-        assert_eq!(pause_of(past), Some(Duration::ZERO));
-        assert_eq!(pause_of("soon"), None);
-        assert_eq!(pause_of("-1"), None);
-    }
 
     #[test]
     fn secrets_are_not_shown() {

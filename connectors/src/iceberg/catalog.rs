@@ -96,7 +96,7 @@ impl Catalog {
             access: Access { url: url.trim_end_matches('/').to_owned(), ..access.clone() },
             client: client.build().map_err(Error::external)?,
             namespaces: None,
-            config: Config::of_client(&access.properties)?,
+            config: Config::merged(&access.properties, &Value::Null)?,
             token: None,
             renewal: None,
             busy_until: None,

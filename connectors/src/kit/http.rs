@@ -1,5 +1,11 @@
 //! The start of every HTTP client of a connector: its resolver, its name and its certificates.
 
+#[cfg(any(feature = "http", feature = "iceberg", feature = "kafka-logins"))]
+mod retry_after;
+
+#[cfg(any(feature = "http", feature = "iceberg", feature = "kafka-logins"))]
+pub(crate) use retry_after::retry_after;
+
 use super::Tls;
 use super::dns::CachingResolver;
 use reqwest::{Certificate, ClientBuilder, Identity};
@@ -41,18 +47,6 @@ pub(crate) fn unusable(error: reqwest::Error) -> String {
 /// Returns the system's message. The errors above it only say that a request has failed.
 pub(crate) fn root_cause(error: &dyn std::error::Error) -> String {
     error.source().map_or_else(|| error.to_string(), root_cause)
-}
-
-/// Returns the pause for which an answer asks, with a number of seconds or with a date.
-#[cfg(any(feature = "iceberg", feature = "kafka-logins"))]
-pub(crate) fn retry_after(response: &reqwest::Response) -> Option<std::time::Duration> {
-    let text = response.headers().get(reqwest::header::RETRY_AFTER)?.to_str().ok()?;
-    if let Ok(seconds) = text.parse() {
-        return Some(std::time::Duration::from_secs(seconds));
-    }
-
-    let end = jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(text).ok()?;
-    end.duration_since(jiff::Timestamp::now()).try_into().ok()
 }
 
 /// Reads the body of an answer; `None` if it is longer than `max_bytes`.

@@ -23,12 +23,7 @@ pub(super) struct Config {
 }
 
 impl Config {
-    /// Returns the settings for the first request.
-    pub fn of_client(own: &BTreeMap<String, String>) -> Result<Self> {
-        Config::merged(own, &Value::Null)
-    }
-
-    /// Adds the catalog's answer to `/v1/config`.
+    /// Adds the catalog's answer to `/v1/config`, which is null for the first request.
     pub fn merged(own: &BTreeMap<String, String>, answer: &Value) -> Result<Self> {
         let parts = [&answer["defaults"], &json!(own), &answer["overrides"]];
         let mut settings: Value =

@@ -138,7 +138,8 @@ impl Catalog {
             let body = body.ok_or_else(|| {
                 Error::user("the answer has more than 256 MiB; expire old snapshots")
             })?;
-            let retry_after = retry_after(&response).unwrap_or_default().min(MAX_RETRY_AFTER);
+            let retry_after =
+                retry_after(response.headers()).unwrap_or_default().min(MAX_RETRY_AFTER);
             Ok::<_, Error>(Answer { status: response.status().as_u16(), body, retry_after })
         };
 

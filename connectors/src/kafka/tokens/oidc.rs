@@ -116,7 +116,7 @@ impl Oidc {
             return Ok(answer);
         }
 
-        if let Some(pause) = retry_after(&response) {
+        if let Some(pause) = retry_after(response.headers()) {
             let end = UNIX_EPOCH.elapsed().unwrap_or_default() + pause.min(MAX_PAUSE);
             self.busy_until.store(end.as_millis() as u64, Relaxed);
         }

@@ -127,3 +127,27 @@ impl Held {
         self.limit.set(if is_full { 0 } else { u64::MAX });
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Checkpoints contain these bytes: the variant, one row, the reading 300, and two steps of it.
+    const IN_READING: [u8; 21] =
+        [1, 1, 1, b'k', 1, 2, b'v', b'w', 1, 251, 44, 1, 2, 2, 251, 44, 1, 3, 251, 44, 1];
+
+    #[test]
+    fn the_rows_and_steps_of_a_reading_keep_their_stored_form() {
+        let mut held = Held::new(1000);
+        held.mark(Step::Begin, 300);
+        held.add(vec![Row { key: b"k".to_vec(), value: b"vw".to_vec(), is_deletion: false }]);
+        held.mark(Step::Sweep, 300);
+        held.mark(Step::Close, 300);
+        assert_eq!(held.prepare().unwrap(), IN_READING);
+
+        let epoch = Epoch::decode(&IN_READING).unwrap();
+        assert_eq!(epoch.rows, HashMap::from([(b"k".to_vec(), Some(b"vw".to_vec()))]));
+        assert_eq!(epoch.reading, Some(300));
+        assert_eq!(epoch.steps, [(Step::Sweep, 300), (Step::Close, 300)]);
+    }
+}

@@ -52,18 +52,9 @@ pub(super) fn open<T: 'static, S: Store<T>>(
         written: metrics.counter("rows"),
     };
     let budget = (context.buffer_budget() / HELD_COPIES).min(MAX_HELD_BYTES) as usize;
-    let held = Held::new(budget);
-    let limit = held.limit.clone();
-    let sender = BatchSender {
-        link,
-        version,
-        answers,
-        held,
-        holds_rows: sink.is_committed && context.checkpointed(),
-        is_owned: sink.is_owned,
-        has_passed_barrier: false,
-        records: PhantomData,
-    };
+    let mut sender = BatchSender::new(sink, link, version, answers, budget);
+    sender.holds_rows = sink.is_committed && context.checkpointed();
+    let limit = sender.held.limit.clone();
     let thread = WriterThread::start(sender, context.waker())?;
 
     let encoder =
@@ -84,19 +75,10 @@ pub(super) fn write_restored<T: 'static, S: Store<T>>(
     version: Version,
     committables: Vec<Vec<u8>>,
 ) -> Result {
-    let mut sender = BatchSender {
-        link: Link::new(&sink.store, sink.outage_timeout),
-        version,
-        answers: Answers {
-            bad: BlockingBadRecords::for_recovery(&sink.on_error, ACTION, uid)?,
-            written: Counter::default(),
-        },
-        held: Held::new(0),
-        holds_rows: false,
-        is_owned: sink.is_owned,
-        has_passed_barrier: false,
-        records: PhantomData,
-    };
+    let link = Link::new(&sink.store, sink.outage_timeout);
+    let bad = BlockingBadRecords::for_recovery(&sink.on_error, ACTION, uid)?;
+    let answers = Answers { bad, written: Counter::default() };
+    let mut sender = BatchSender::new(sink, link, version, answers, 0);
 
     // Some clients can't close their connection inside of a runtime.
     let write = move || {
@@ -144,6 +126,26 @@ struct BatchSender<T, S: Store<T>> {
 }
 
 impl<T: 'static, S: Store<T>> BatchSender<T, S> {
+    /// Creates a sender that writes rows immediately. `budget` limits the bytes that wait for a checkpoint.
+    fn new(
+        sink: &StoreSink<S>,
+        link: Link<S>,
+        version: Version,
+        answers: Answers,
+        budget: usize,
+    ) -> Self {
+        BatchSender {
+            link,
+            version,
+            answers,
+            held: Held::new(budget),
+            holds_rows: false,
+            is_owned: sink.is_owned,
+            has_passed_barrier: false,
+            records: PhantomData,
+        }
+    }
+
     /// Writes rows, which a reading may have brought.
     fn send(&mut self, rows: Vec<Row>, reading: Option<u64>) -> Result {
         if rows.is_empty() {
