@@ -6,9 +6,11 @@ mod checked;
 mod distinct;
 mod filtered;
 mod integer;
+mod partials;
 mod retract;
 #[cfg(feature = "sketches")]
 mod sketch;
+mod slide;
 mod tails;
 mod top;
 mod tuple;
@@ -18,8 +20,10 @@ pub use distinct::{distinct, distinct_if};
 pub use filtered::{count_if, filtered};
 pub use integer::Integer;
 pub use retract::Retract;
+pub(crate) use retract::retraction_problem;
 #[cfg(feature = "sketches")]
 pub use sketch::{approx_distinct, quantiles};
+pub(crate) use slide::Slide;
 pub(crate) use tails::{GROUPS, Tails};
 pub use top::{Top, top};
 

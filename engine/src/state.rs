@@ -31,6 +31,7 @@ mod timers;
 mod tracked;
 mod ttl;
 mod unseen;
+mod upgraded;
 mod value;
 
 pub use backed::BackedTable;

@@ -35,8 +35,26 @@ pub(super) fn subtract<V: Sub<Output = V> + 'static>(sum: V, value: V) -> V {
     sum - value
 }
 
+/// Adds two values. Integers wrap around, and then have a carry of 1 or -1.
+#[inline(always)]
+pub(super) fn add_with_carry<V: Add<Output = V> + 'static>(mut sum: V, value: V) -> (V, i64) {
+    macro_rules! wrap {
+        ($($integer:ty)*) => {$(
+            if let Some((left, right)) = both::<$integer>(&sum, &value)
+                && let (wrapped, true) = left.overflowing_add(right)
+                && let Some(result) = (&mut sum as &mut dyn Any).downcast_mut::<$integer>()
+            {
+                *result = wrapped;
+                return (sum, if wrapped < left { 1 } else { -1 });
+            }
+        )*};
+    }
+    wrap!(i8 i16 i32 i64 i128 isize u8 u16 u32 u64 u128 usize);
+    (sum + value, 0)
+}
+
 #[cold]
-fn fail(integer: &str) -> ! {
+pub(super) fn fail(integer: &str) -> ! {
     let message = format_args!(
         "could not compute a sum: overflow of {integer}; convert the values to a larger type, such as i128"
     );

@@ -1,8 +1,8 @@
 //! Aggregates of only those records that meet a condition, like SQL's `FILTER`.
 
 use super::retract::{Matches, Retract, count_down};
-use super::{AGGREGATE, Aggregator, Folded, OfValue, Tails, named};
-use crate::checkpoint::{Key, StateParameters};
+use super::{AGGREGATE, Aggregator, Folded, OfValue, Slide, Tails, named};
+use crate::checkpoint::{Key, StateParameters, StateValue, StateVisitor};
 use crate::error::Result;
 
 /// Counts the records that meet a condition.
@@ -195,5 +195,82 @@ where
         tails: &mut Tails,
     ) -> Result<Self::Out> {
         (*rows > 0).then(|| self.inner.current_paged(acc, group, tails)).transpose()
+    }
+
+    fn can_retract(&self) -> bool {
+        self.inner.can_retract()
+    }
+
+    fn sliding<G: Key>(
+        &self,
+        do_rows_leave: bool,
+    ) -> impl Slide<G, T, Running = Self::Running, Out = Self::Out> + use<T, F, A, G> {
+        Filtered {
+            condition: self.condition.clone(),
+            inner: self.inner.sliding::<G>(do_rows_leave),
+        }
+    }
+}
+
+impl<G, T, F, S> Slide<G, T> for Filtered<F, S>
+where
+    F: Fn(&T) -> bool + Clone + Send + 'static,
+    S: Slide<G, T>,
+{
+    type Acc = (u64, S::Acc);
+    type Running = (u64, S::Running);
+    type Pages = S::Pages;
+    type Out = Option<S::Out>;
+
+    fn enter(&self, (rows, acc): &mut Self::Acc, row: &T, key: &G, pages: &mut S::Pages) -> Result {
+        if (self.condition)(row) {
+            *rows += 1;
+            self.inner.enter(acc, row, key, pages)?;
+        }
+        Ok(())
+    }
+
+    fn leave(
+        &self,
+        (rows, acc): &mut Self::Acc,
+        row: &T,
+        key: &G,
+        pages: &mut S::Pages,
+    ) -> Result<bool> {
+        if !(self.condition)(row) {
+            return Ok(true);
+        }
+
+        let was_added = count_down(rows) && self.inner.leave(acc, row, key, pages)?;
+        if *rows == 0 && self.inner.rereads_rows() {
+            *acc = S::Acc::default();
+            S::clear(key, pages)?;
+        }
+        Ok(was_added)
+    }
+
+    fn evaluate(
+        &self,
+        (rows, acc): &mut Self::Acc,
+        key: &G,
+        pages: &mut S::Pages,
+    ) -> Result<Self::Out> {
+        (*rows > 0).then(|| self.inner.evaluate(acc, key, pages)).transpose()
+    }
+
+    fn upgrade((rows, running): Self::Running) -> Self::Acc {
+        (rows, S::upgrade(running))
+    }
+
+    fn pages(&self, way: &[u32]) -> S::Pages {
+        self.inner.pages(&[way, &[1]].concat())
+    }
+
+    fn clear(key: &G, pages: &mut S::Pages) -> Result {
+        S::clear(key, pages)
+    }
+
+    fn state<E: StateValue>(pages: &mut S::Pages, state: &mut StateVisitor<'_>) -> Result {
+        S::state::<E>(pages, state)
     }
 }

@@ -1,10 +1,13 @@
 //! Aggregates from which a row can be taken out again.
 
+use super::partials::{ByPartials, Partial};
+use super::slide::{Retracting, Slide};
 use super::{Aggregator, Count, OfValue, Tails, checked, is_less};
 use crate::checkpoint::{Key, StateValue};
 use crate::error::Result;
 use crate::state::paged::{Edit, PagedMap, Tree};
 use serde::{Deserialize, Serialize};
+use std::any::type_name;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -66,6 +69,28 @@ pub trait Retract<T>: Aggregator<T> {
     ) -> Result<Self::Out> {
         Ok(self.current(acc))
     }
+
+    /// Returns `false` for a sketch, which works only in a frame that no row leaves.
+    #[doc(hidden)]
+    fn can_retract(&self) -> bool {
+        true
+    }
+
+    /// Returns the aggregator for frames.
+    #[doc(hidden)]
+    fn sliding<G: Key>(
+        &self,
+        _do_rows_leave: bool,
+    ) -> impl Slide<G, T, Running = Self::Running, Out = Self::Out> + use<Self, T, G> {
+        Retracting(self.clone())
+    }
+}
+
+/// Returns the reason why an aggregator can't be used where rows are retracted, with a remedy.
+pub(crate) fn retraction_problem<T>(aggregator: &impl Retract<T>, remedy: &str) -> Option<String> {
+    (!aggregator.can_retract()).then(|| {
+        format!("approx_distinct and quantiles can't take a row out of their estimates; {remedy}")
+    })
 }
 
 /// Lowers a count. Returns `false` if it is 0.
@@ -91,7 +116,9 @@ impl<T> Retract<T> for Count {
 
 /// The accumulator of a built-in aggregate of values that come and go.
 pub trait Tally<V>: StateValue + Default {
-    type Out;
+    type Out: 'static;
+
+    const CAN_RETRACT: bool = true;
 
     fn insert(&mut self, value: V);
 
@@ -115,6 +142,35 @@ pub trait Tally<V>: StateValue + Default {
     fn current_paged<G: Key>(&mut self, _: &G, _: &mut Tails) -> Result<Self::Out> {
         Ok(self.current())
     }
+
+    fn sliding<G, T, F, A>(
+        aggregator: OfValue<F, A, Self>,
+        _do_rows_leave: bool,
+    ) -> impl Slide<G, T, Running = Self, Out = Self::Out>
+    where
+        G: Key,
+        F: Fn(&T) -> V + Clone + Send + 'static,
+        A: Aggregator<V, Out = Self::Out>,
+    {
+        Retracting(aggregator)
+    }
+}
+
+/// Implements [`Tally::sliding`] with partial results.
+macro_rules! slide_by {
+    ($partial:ty, $value:ty) => {
+        fn sliding<G, T, F, A>(
+            aggregator: OfValue<F, A, Self>,
+            do_rows_leave: bool,
+        ) -> impl Slide<G, T, Running = Self, Out = Self::Out>
+        where
+            G: Key,
+            F: Fn(&T) -> $value + Clone + Send + 'static,
+            A: Aggregator<$value, Out = Self::Out>,
+        {
+            ByPartials::<F, $partial>::new(aggregator.value, do_rows_leave)
+        }
+    };
 }
 
 impl<T, V, F, A, R> Retract<T> for OfValue<F, A, R>
@@ -158,6 +214,17 @@ where
     fn current_paged<G: Key>(&self, tally: &mut R, group: &G, tails: &mut Tails) -> Result<R::Out> {
         tally.current_paged(group, tails)
     }
+
+    fn can_retract(&self) -> bool {
+        R::CAN_RETRACT
+    }
+
+    fn sliding<G: Key>(
+        &self,
+        do_rows_leave: bool,
+    ) -> impl Slide<G, T, Running = R, Out = A::Out> + use<T, V, F, A, R, G> {
+        R::sliding::<G, T, F, A>(self.clone(), do_rows_leave)
+    }
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -179,6 +246,37 @@ impl<V: StateValue + Default + Copy + Send + Add<Output = V> + Sub<Output = V>> 
 
     fn current(&self) -> V {
         self.0
+    }
+
+    slide_by!(PartialSum<V>, V);
+}
+
+/// A part of a sum. It may overflow although the whole fits, so integers wrap around and count how often.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct PartialSum<V> {
+    sum: V,
+    carry: i64,
+}
+
+impl<V: StateValue + Default + Copy + Add<Output = V>> Partial<V> for PartialSum<V> {
+    type Running = Sum<V>;
+    type Out = V;
+
+    fn from_value(sum: V) -> Self {
+        PartialSum { sum, carry: 0 }
+    }
+
+    fn from_running(Sum(sum): Sum<V>) -> Self {
+        PartialSum::from_value(sum)
+    }
+
+    fn append(&mut self, later: &Self) {
+        let (sum, carry) = checked::add_with_carry(self.sum, later.sum);
+        *self = PartialSum { sum, carry: self.carry + later.carry + carry };
+    }
+
+    fn into_result(self) -> V {
+        if self.carry == 0 { self.sum } else { checked::fail(type_name::<V>()) }
     }
 }
 
@@ -202,7 +300,7 @@ impl Tally<bool> for Matches {
     }
 }
 
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Mean {
     sum: f64,
     count: u64,
@@ -223,6 +321,30 @@ impl Tally<f64> for Mean {
 
     fn current(&self) -> f64 {
         self.sum / self.count as f64
+    }
+
+    slide_by!(Mean, f64);
+}
+
+impl Partial<f64> for Mean {
+    type Running = Mean;
+    type Out = f64;
+
+    fn from_value(sum: f64) -> Self {
+        Mean { sum, count: 1 }
+    }
+
+    fn from_running(running: Mean) -> Self {
+        running
+    }
+
+    fn append(&mut self, later: &Self) {
+        self.sum += later.sum;
+        self.count += later.count;
+    }
+
+    fn into_result(self) -> f64 {
+        self.current()
     }
 }
 
@@ -285,6 +407,48 @@ impl<V: StateValue + PartialOrd + Clone + Send, const IS_MAX: bool> Tally<V>
             self.with_tail(tail)?;
         }
         Ok(self.current())
+    }
+
+    slide_by!(Best<V, IS_MAX>, V);
+}
+
+/// The least or the greatest of some values.
+#[derive(Clone, Serialize, Deserialize)]
+struct Best<V, const IS_MAX: bool>(Option<V>);
+
+impl<V, const IS_MAX: bool> Default for Best<V, IS_MAX> {
+    fn default() -> Self {
+        Best(None)
+    }
+}
+
+impl<V: StateValue + PartialOrd + Clone, const IS_MAX: bool> Partial<V> for Best<V, IS_MAX> {
+    type Running = Extreme<V, IS_MAX>;
+    type Out = V;
+
+    fn from_value(value: V) -> Self {
+        Best(Some(value))
+    }
+
+    /// The head of a map with pages has both of its ends.
+    fn from_running(Extreme(mut head): Self::Running) -> Self {
+        let end = if IS_MAX { head.pop_last() } else { head.pop_first() };
+        Best(end.map(|(Ordered(value), _)| value))
+    }
+
+    fn append(&mut self, Best(later): &Self) {
+        let Some(new) = later else { return };
+        if self
+            .0
+            .as_ref()
+            .is_none_or(|old| if IS_MAX { is_less(old, new) } else { is_less(new, old) })
+        {
+            self.0.clone_from(later);
+        }
+    }
+
+    fn into_result(self) -> V {
+        self.0.expect("a frame has its current row")
     }
 }
 

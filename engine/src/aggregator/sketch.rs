@@ -3,7 +3,8 @@
 //! No estimate may depend on the order of records, or a restart would change answers. That rules out KLL, and the
 //! `estimate` of HyperLogLog. Checkpoints contain the sketches' own bytes.
 
-use super::{AGGREGATE, Aggregator, Folded, OfValue};
+use super::retract::Tally;
+use super::{AGGREGATE, Aggregator, Folded, OfValue, Retract};
 use crate::checkpoint::StateParameters;
 use crate::hash::key_hash;
 use datasketches::ddsketch::{DdSketch, DdSketchBuilder, MappingKind, StoreKind};
@@ -35,19 +36,19 @@ const VALID_CONSTANTS: &str = "all sketches have the same, valid constants";
 /// (0..30_000).for_each(|visit| visitors.add(&mut acc, visit));
 /// assert!(visitors.result(&acc).abs_diff(10_000) < 500);
 /// ```
-pub fn approx_distinct<T, V, F>(value: F) -> impl Aggregator<T, Acc: Send, Out = u64>
+pub fn approx_distinct<T, V, F>(value: F) -> impl Retract<T, Acc: Send, Out = u64, Running: Send>
 where
     V: Hash,
     F: Fn(&T) -> V + Clone + Send + 'static,
 {
     let estimate = Folded {
         initial: Registers::default(),
-        add: |registers: &mut Registers, hash: u64| registers.0.update(hash),
+        add: Registers::insert,
         merge: Registers::merge,
-        finish: |registers: &Registers| registers.0.composite_estimate().round() as u64,
+        finish: Registers::current,
         name: Some("approx_distinct"),
     };
-    OfValue::new(move |record: &T| key_hash(&value(record)), estimate)
+    OfValue::new(move |record: &T| key_hash(&value(record)), estimate).retracting::<Registers>()
 }
 
 #[derive(Clone)]
@@ -68,6 +69,24 @@ impl Registers {
     }
 }
 
+impl Tally<u64> for Registers {
+    type Out = u64;
+
+    const CAN_RETRACT: bool = false;
+
+    fn insert(&mut self, hash: u64) {
+        self.0.update(hash);
+    }
+
+    fn retract(&mut self, _: u64) -> bool {
+        false
+    }
+
+    fn current(&self) -> u64 {
+        self.0.composite_estimate().round() as u64
+    }
+}
+
 /// Estimates quantiles of the numbers that `value` reads from the records, each within 1 % of its value. `ranks` lie
 /// between 0 and 1, and 0.5 is the median. NaN and infinities are left out; without any other number, each result is NaN.
 ///
@@ -83,16 +102,17 @@ impl Registers {
 pub fn quantiles<T, F, const N: usize>(
     ranks: [f64; N],
     value: F,
-) -> impl Aggregator<T, Acc: Send, Out = [f64; N]>
+) -> impl Retract<T, Acc: Send, Out = [f64; N], Running: Send>
 where
     F: Fn(&T) -> f64 + Clone + Send + 'static,
 {
-    OfValue::new(value, Quantiles { ranks })
+    Quantiles { ranks, value }
 }
 
 #[derive(Clone)]
-struct Quantiles<const N: usize> {
+struct Quantiles<F, const N: usize> {
     ranks: [f64; N],
+    value: F,
 }
 
 #[derive(Clone)]
@@ -106,7 +126,10 @@ impl Default for Bins {
     }
 }
 
-impl<const N: usize> Aggregator<f64> for Quantiles<N> {
+impl<T, F, const N: usize> Aggregator<T> for Quantiles<F, N>
+where
+    F: Fn(&T) -> f64 + Clone + Send + 'static,
+{
     type Acc = Bins;
     type Out = [f64; N];
 
@@ -115,8 +138,13 @@ impl<const N: usize> Aggregator<f64> for Quantiles<N> {
     }
 
     #[inline]
-    fn add(&self, bins: &mut Bins, number: f64) {
-        bins.0.update(number);
+    fn add(&self, bins: &mut Bins, record: T) {
+        self.insert(bins, &record);
+    }
+
+    #[inline]
+    fn add_ref(&self, bins: &mut Bins, record: &T) {
+        self.insert(bins, record);
     }
 
     fn merge(&self, into: &mut Bins, other: &Bins) {
@@ -139,6 +167,30 @@ impl<const N: usize> Aggregator<f64> for Quantiles<N> {
 
     fn counts_repetitions(&self) -> bool {
         true
+    }
+}
+
+impl<T, F, const N: usize> Retract<T> for Quantiles<F, N>
+where
+    F: Fn(&T) -> f64 + Clone + Send + 'static,
+{
+    type Running = Bins;
+
+    #[inline]
+    fn insert(&self, bins: &mut Bins, record: &T) {
+        bins.0.update((self.value)(record));
+    }
+
+    fn retract(&self, _: &mut Bins, _: &T) -> bool {
+        false
+    }
+
+    fn current(&self, bins: &Bins) -> [f64; N] {
+        self.result(bins)
+    }
+
+    fn can_retract(&self) -> bool {
+        false
     }
 }
 

@@ -1,6 +1,7 @@
 //! The records of a window with the highest scores.
 
 mod running;
+mod sliding;
 
 use super::{AGGREGATE, Aggregator, Retract, is_less};
 use crate::checkpoint::{StateParameters, StateValue, canonical};

@@ -1,7 +1,7 @@
 //! A tuple of aggregators is an aggregator: it computes all their results from one entry of state.
 
-use super::{AGGREGATE, Aggregator, Retract, Tails, named};
-use crate::checkpoint::{Key, StateParameters};
+use super::{AGGREGATE, Aggregator, Retract, Slide, Tails, named};
+use crate::checkpoint::{Key, StateParameters, StateValue, StateVisitor};
 use crate::error::Result;
 
 macro_rules! tuple {
@@ -83,6 +83,59 @@ macro_rules! tuple {
 
             fn current_paged<Group: Key>(&self, acc: &mut Self::Running, group: &Group, tails: &mut Tails) -> Result<Self::Out> {
                 Ok(($(self.$index.current_paged(&mut acc.$index, group, &mut tails.parts[$index])?,)*))
+            }
+
+            fn can_retract(&self) -> bool {
+                $(self.$index.can_retract())&&*
+            }
+
+            fn sliding<Group: Key>(
+                &self,
+                do_rows_leave: bool,
+            ) -> impl Slide<Group, T, Running = Self::Running, Out = Self::Out> + use<T, $($part,)* Group> {
+                ($(self.$index.sliding::<Group>(do_rows_leave),)*)
+            }
+        }
+
+        impl<Group, T, $($part: Slide<Group, T>),*> Slide<Group, T> for ($($part,)*) {
+            type Acc = ($($part::Acc,)*);
+            type Running = ($($part::Running,)*);
+            type Pages = ($($part::Pages,)*);
+            type Out = ($($part::Out,)*);
+
+            fn enter(&self, acc: &mut Self::Acc, row: &T, key: &Group, pages: &mut Self::Pages) -> Result {
+                $(self.$index.enter(&mut acc.$index, row, key, &mut pages.$index)?;)*
+                Ok(())
+            }
+
+            fn leave(&self, acc: &mut Self::Acc, row: &T, key: &Group, pages: &mut Self::Pages) -> Result<bool> {
+                Ok($(self.$index.leave(&mut acc.$index, row, key, &mut pages.$index)?)&&*)
+            }
+
+            fn evaluate(&self, acc: &mut Self::Acc, key: &Group, pages: &mut Self::Pages) -> Result<Self::Out> {
+                Ok(($(self.$index.evaluate(&mut acc.$index, key, &mut pages.$index)?,)*))
+            }
+
+            fn rereads_rows(&self) -> bool {
+                $(self.$index.rereads_rows())||*
+            }
+
+            fn upgrade(running: Self::Running) -> Self::Acc {
+                ($($part::upgrade(running.$index),)*)
+            }
+
+            fn pages(&self, way: &[u32]) -> Self::Pages {
+                ($(self.$index.pages(&[way, &[$index]].concat()),)*)
+            }
+
+            fn clear(key: &Group, pages: &mut Self::Pages) -> Result {
+                $($part::clear(key, &mut pages.$index)?;)*
+                Ok(())
+            }
+
+            fn state<Entry: StateValue>(pages: &mut Self::Pages, state: &mut StateVisitor<'_>) -> Result {
+                $($part::state::<Entry>(&mut pages.$index, state)?;)*
+                Ok(())
             }
         }
     };

@@ -3,7 +3,7 @@
 use super::keyed::{KeyedStream, KeyedUpstream};
 use super::stream::DataStream;
 use super::upstream::{Chained, Upstream};
-use crate::aggregator::{Aggregator, Retract, Top};
+use crate::aggregator::{Aggregator, Retract, Top, retraction_problem};
 use crate::change::Change;
 use crate::channel::Record;
 use crate::checkpoint::Key;
@@ -202,7 +202,9 @@ impl<G: Key + Send, T: Record, U: KeyedUpstream<G, Change<G, T>>> GroupedRows<G,
     where
         A: Retract<T, Out: Serialize, Running: Send>,
     {
-        self.groups.report(GROUPS_KIND, aggregator.invalid_setting());
+        let problem =
+            retraction_problem(&aggregator, "use distinct, or aggregate records that don't change");
+        self.groups.report(GROUPS_KIND, problem.or(aggregator.invalid_setting()));
         self.groups.install(GROUPS_KIND, GroupsFactory(aggregator)).owning(self.first_phase)
     }
 }

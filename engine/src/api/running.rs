@@ -3,16 +3,17 @@
 use super::keyed::{KeyedStream, KeyedUpstream};
 use super::stream::DataStream;
 use super::upstream::Upstream;
-use crate::aggregator::{Aggregator, Retract};
+use crate::aggregator::{Aggregator, Retract, retraction_problem};
 use crate::change::Change;
 use crate::channel::Record;
 use crate::checkpoint::Key;
 use crate::graph::RUNNING_KIND;
 use crate::lineage::Effect;
 use crate::operators::RunningAggregate;
-use crate::operators::over::{Frame, FrameClock, FrameFunction, OverFactory, WithAggregate};
+use crate::operators::over::{
+    Bound, Frame, FrameClock, FrameFunction, OverFactory, with_aggregate,
+};
 use crate::side::SideOutput;
-use std::marker::PhantomData;
 
 const OVER_KIND: &str = "over";
 
@@ -98,10 +99,17 @@ impl<K: Key + Send, T: Record, U: KeyedUpstream<K, T>> FramedStream<K, T, U> {
         T: Clone,
         A: Retract<T>,
     {
-        self.stream.report(OVER_KIND, self.frame.problem().or(aggregator.invalid_setting()));
+        let do_rows_leave = self.frame.start != Bound::Unbounded;
+        let problem = retraction_problem(
+            &aggregator,
+            "use Frame::unbounded(), a sliding window, or distinct",
+        )
+        .filter(|_| do_rows_leave);
+        self.stream
+            .report(OVER_KIND, self.frame.problem().or(problem).or(aggregator.invalid_setting()));
         let sorts = self.frame.clock == FrameClock::Event;
 
-        let results = self.apply(WithAggregate(aggregator, PhantomData));
+        let results = self.apply(with_aggregate(&aggregator, do_rows_leave));
         if sorts { results.with_effect(Effect::Sorts) } else { results }
     }
 

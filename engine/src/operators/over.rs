@@ -5,8 +5,9 @@ mod function;
 mod partition;
 
 pub use frame::{Bound, Frame, FrameClock};
-pub(crate) use function::WithAggregate;
+pub(crate) use function::with_aggregate;
 pub use function::{ACCUMULATOR, FrameFunction, Stamped, Target};
+pub use partition::Remaining;
 
 use super::scheduled::{Entry, Scheduled, require_event_time};
 use crate::aggregator::GROUPS;
@@ -20,7 +21,7 @@ use crate::side::SideOutput;
 use crate::stage::Collector;
 use crate::time::Timestamp;
 use crate::window::LateRecords;
-use partition::{PartitionOf, Slider};
+use partition::{Partition, PartitionOf, Slider};
 use std::time::Duration;
 
 /// The name of the state with the entry of each key.
@@ -160,7 +161,7 @@ impl<K: Key, T: 'static, F: FrameFunction<K, In = T>> Operator<Keyed<K, T>> for 
     }
 
     fn state(&mut self, state: &mut StateVisitor<'_>) -> Result {
-        self.keys.state(STATE, state)?;
+        self.keys.state_or_earlier(STATE, |old: Partition<_, _>| old.upgrade(F::upgrade), state)?;
         self.slider.state(state)
     }
 

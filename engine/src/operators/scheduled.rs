@@ -14,6 +14,8 @@ use crate::time::Timestamp;
 /// Visits may load entries into memory, whose limit is enforced only between turns.
 const MAX_VISITS_PER_TURN: usize = 4096;
 
+const TIMERS: &str = "timers";
+
 /// The state of one key.
 pub trait Entry: StateValue + Default {
     /// The operator's setting on which [`Entry::due`] depends.
@@ -133,10 +135,21 @@ impl<K: Key, V: Entry> Scheduled<K, V> {
 
     /// Saves or loads the entries under `name`, and their timers.
     pub fn state(&mut self, name: &str, state: &mut StateVisitor<'_>) -> Result {
-        self.named_state(name, "timers", state)
+        self.named_state(name, TIMERS, state)
     }
 
-    /// Does the same beside the states of a user, which may have any plain name.
+    /// Does the same, and converts entries that an earlier version has saved with the type `Old`.
+    pub(super) fn state_or_earlier<Old: StateValue>(
+        &mut self,
+        name: &str,
+        upgrade: fn(Old) -> V,
+        state: &mut StateVisitor<'_>,
+    ) -> Result {
+        self.entries.state_or_earlier(name, upgrade, state)?;
+        state.keyed(TIMERS, &mut self.timers)
+    }
+
+    /// Saves or loads them beside the states of a user, which may have any plain name.
     pub(super) fn named_state(
         &mut self,
         entries: &str,

@@ -28,7 +28,7 @@ pub(crate) use hashed::{HashHead, Hashed, HashedMap, HashedPages};
 pub use list::{ListOrder, MAX_SCANNED_ITEMS, PagedList, Place, TailIndex};
 pub use map::{Edit, PagedMap};
 pub(super) use page::{Page, PageId};
-pub(crate) use queue::{ByArrival, QUEUE_LIMITS, Queue, QueuePages};
+pub(crate) use queue::{ByArrival, QUEUE_LIMITS, Queue, QueuePages, QueueTail};
 pub use routes::Search;
 pub use timeline::{ByTime, Timeline, TimelinePages, TimelineTail};
 pub(crate) use tree::{LIMITS, owner_of_tails};

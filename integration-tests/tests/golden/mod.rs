@@ -4,6 +4,7 @@
 //! `tests/golden/README.md` says what they are and how one is made.
 
 mod backlog;
+mod frames;
 mod functions;
 mod job;
 mod keyed_actors;

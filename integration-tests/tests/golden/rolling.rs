@@ -20,7 +20,7 @@ const RELEASED: &str = "tests/golden/rolling-0.1.2";
 const SAVED: u64 = 600;
 
 /// Returns a source of the numbers. With `pause`, it stays at `SAVED`, and sets the flag there.
-fn source(pause: Option<Arc<AtomicBool>>) -> impl Source<Item = u64> {
+pub(super) fn source(pause: Option<Arc<AtomicBool>>) -> impl Source<Item = u64> {
     let mut next = 0;
     let read = move |ctx: &mut SourceContext<u64>| {
         if let Some(paused) = pause.as_ref().filter(|_| next == SAVED) {

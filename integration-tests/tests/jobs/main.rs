@@ -10,6 +10,7 @@ mod chaining;
 mod combinations;
 mod crashes;
 mod extreme_times;
+mod frames;
 mod graphs;
 mod idleness;
 mod in_application;

@@ -68,22 +68,21 @@ impl Aggregate {
         use DataType::{Decimal128, Float64, Int64, Null, Utf8};
 
         Ok(match (self, arguments) {
-            (Count, [_]) | (Sum | Average, [Null]) => Int64,
+            (Count, [_]) | (Sum | Average | Spread { .. }, [Null]) => Int64,
             (Min | Max | First | Last, [any]) => any.clone(),
             (Array, [any]) => types::array_of(any.clone()),
             (Collect, [any]) => maps::multiset_of(any.clone()),
             (List, [Utf8] | [Utf8, Utf8]) => Utf8,
             (Sum, [whole]) if whole.is_integer() => Int64,
             (Sum, [Decimal128(_, scale)]) => Decimal128(MAX_DIGITS as u8, *scale),
-            (Average, [Decimal128(_, scale)]) => {
+            (Average | Spread { .. }, [Decimal128(_, scale)]) => {
                 Decimal128(MAX_DIGITS as u8, (*scale).max(MIN_SCALE as i8))
             }
-            (Sum | Average, [number]) if number.is_numeric() => number.clone(),
             (Spread { .. }, [float]) if float.is_floating() => Float64,
+            (Sum | Average | Spread { .. }, [number]) if number.is_numeric() => number.clone(),
             _ => {
                 let expected = match self {
-                    Sum | Average => "a number",
-                    Spread { .. } => "a DOUBLE",
+                    Sum | Average | Spread { .. } => "a number",
                     List => "a text and a separator",
                     _ => "one value",
                 };

@@ -1,11 +1,15 @@
 //! Computes one aggregate. Checkpoints contain its accumulator: add variants only at the end.
 
+mod gathered;
+mod wide_sums;
+
 use super::arrivals::{self, Arrivals};
 use super::exact_floats::ExactFloats;
 use crate::functions::aggregates::Aggregate;
 use crate::row::decimal::{self, Digits};
-use crate::row::{Value, cast, maps};
+use crate::row::{Value, cast};
 use arrow::datatypes::{DataType, i256};
+use gathered::Gathered;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -23,7 +27,7 @@ pub enum Accumulator {
         count: i64,
         sum: i128,
     },
-    /// Not even 128 bits were enough.
+    /// Not even 128 bits were enough for version 0.1.2.
     Overflow,
     /// `squares` sums the squared distances from the mean.
     Floats {
@@ -32,8 +36,8 @@ pub enum Accumulator {
         squares: f64,
     },
     Single(Value),
-    /// Values in the order of their rows. For `COLLECT`, the pairs of a multiset.
-    Texts(Vec<Value>),
+    /// Values in the order of their rows. For `COLLECT`, the pairs of a multiset. For exact numbers, their [wide sums](wide_sums).
+    Texts(Gathered),
     /// Each value with the number of its rows, so that the next one is known when the least or greatest leaves.
     /// For the first or last value, its [arrivals].
     Sorted(BTreeMap<Value, i64>),
@@ -89,13 +93,14 @@ impl Call {
             Aggregate::Count => Accumulator::Count(0),
             function if function.chooses() && self.retracts => Accumulator::Sorted(BTreeMap::new()),
             function if function.chooses() => Accumulator::Single(Value::Null),
-            function if function.gathers() => Accumulator::Texts(Vec::new()),
+            function if function.gathers() => Accumulator::Texts(Gathered::default()),
             _ if self.argument_type.is_floating() && self.retracts => {
                 Accumulator::ExactFloats(Box::default())
             }
             _ if self.argument_type.is_floating() => {
                 Accumulator::Floats { count: 0, sum: 0.0, squares: 0.0 }
             }
+            Aggregate::Spread { .. } => Accumulator::Texts(wide_sums::empty().into()),
             _ => Accumulator::Exact { count: 0, sum: 0 },
         };
         // Repeated values change no minimum or maximum, and only one map of an accumulator has pages.
@@ -144,7 +149,13 @@ impl Call {
                     *known = value.clone();
                 }
             }
-            Accumulator::Texts(texts) => self.gather(texts, value, weight),
+            Accumulator::Texts(sums) if !self.function.gathers() => {
+                wide_sums::add(sums.as_list(), value.digits(), weight)
+            }
+            Accumulator::Texts(pairs) if self.function == Aggregate::Collect => {
+                pairs.count(value, weight)
+            }
+            Accumulator::Texts(values) => gather(values.as_list(), value, weight),
             Accumulator::Sorted(counts) => _ = tally(counts, value, weight),
             Accumulator::Distinct(distinct) => {
                 let (counts, inner) = &mut **distinct;
@@ -152,20 +163,6 @@ impl Call {
                     self.add(inner, value, weight.signum());
                 }
             }
-        }
-    }
-
-    /// The result has all these values, so pages would save nothing.
-    fn gather(&self, values: &mut Vec<Value>, value: &Value, weight: i64) {
-        if self.function == Aggregate::Collect {
-            let found = maps::search(values, value);
-            let count = weight + found.map_or(0, |index| values[index].items()[1].int());
-            let pair = (count > 0).then(|| Value::list([value.clone(), Value::Int(count)]));
-            values.splice(found.map_or_else(|index| index..index, |index| index..index + 1), pair);
-        } else if weight > 0 {
-            values.push(value.clone());
-        } else if let Some(index) = values.iter().position(|known| known == value) {
-            values.remove(index);
         }
     }
 
@@ -232,6 +229,12 @@ impl Call {
                 }
             }
             (_, Accumulator::Single(value)) => self.add(into, value, 1),
+            (_, Accumulator::Texts(sums)) if !self.function.gathers() => {
+                widen(into);
+                if let Accumulator::Texts(into) = into {
+                    wide_sums::merge(into.as_list(), sums.iter());
+                }
+            }
             (_, Accumulator::Texts(pairs)) if self.function == Aggregate::Collect => pairs
                 .iter()
                 .map(Value::items)
@@ -273,6 +276,9 @@ impl Call {
                 self.float_result(*count as f64, *sum, *squares)
             }
             Accumulator::Single(value) => value.clone(),
+            Accumulator::Texts(sums) if !self.function.gathers() => {
+                wide_sums::result(self, sums.iter())
+            }
             Accumulator::Texts(values) => self.gathered_result(values),
             Accumulator::Sorted(head) if self.follows_arrivals() => arrivals::result(head),
             Accumulator::Sorted(counts) if self.function == Aggregate::Min => {
@@ -283,10 +289,10 @@ impl Call {
         }
     }
 
-    fn gathered_result(&self, values: &[Value]) -> Value {
+    fn gathered_result(&self, values: &Gathered) -> Value {
         match self.function {
             Aggregate::Collect => Value::list(values.iter().cloned()),
-            _ if values.is_empty() => Value::Null,
+            _ if values.iter().next().is_none() => Value::Null,
             // Each is in a row of its own, so that a `NULL` counts.
             Aggregate::Array => Value::list(values.iter().map(|row| row.items()[0].clone())),
             _ => values
@@ -333,13 +339,39 @@ impl Call {
     }
 }
 
+/// The result has all these values, so pages would save nothing.
+fn gather(values: &mut Vec<Value>, value: &Value, weight: i64) {
+    if weight > 0 {
+        values.push(value.clone());
+    } else if let Some(index) = values.iter().position(|known| known == value) {
+        values.remove(index);
+    }
+}
+
 #[inline]
 fn add_exact(accumulator: &mut Accumulator, more: i64, added: i128) {
-    let Accumulator::Exact { count, sum } = accumulator else { return };
-    *count += more;
-    match sum.checked_add(added) {
-        Some(total) => *sum = total,
-        None => *accumulator = Accumulator::Overflow,
+    if let Accumulator::Exact { count, sum } = accumulator
+        && let Some(total) = sum.checked_add(added)
+    {
+        *count += more;
+        *sum = total;
+    } else {
+        add_wide(accumulator, more, added);
+    }
+}
+
+/// Continues a sum beyond 128 bits. It may fit again after further rows, or after some have left.
+#[cold]
+fn add_wide(accumulator: &mut Accumulator, more: i64, added: i128) {
+    widen(accumulator);
+    if let Accumulator::Texts(sums) = accumulator {
+        wide_sums::merge(sums.as_list(), wide_sums::from_sum(more, added).iter());
+    }
+}
+
+fn widen(accumulator: &mut Accumulator) {
+    if let Accumulator::Exact { count, sum } = *accumulator {
+        *accumulator = Accumulator::Texts(wide_sums::from_sum(count, sum).into());
     }
 }
 

@@ -1,17 +1,24 @@
 //! The functions with one `OVER`, for the engine's frames.
 
 use super::accumulator::{Accumulator, Call};
+use super::arrivals;
 use super::slots::Slots;
 use super::sorting::{Order, Sorting};
 use super::stateful::LIMITS;
 use crate::functions::aggregates::Aggregate;
 use crate::row::{Row, RowChange, Value};
 use serde::{Deserialize, Serialize};
+use std::cell::Cell;
 use std::cmp::Ordering;
 use tidegate::operator::{StateParameters, StateVisitor};
 use tidegate::prelude::*;
-use tidegate_engine::operators::over::{ACCUMULATOR, FrameFunction, STATE, Stamped, Target};
+use tidegate_engine::operators::over::{
+    ACCUMULATOR, FrameFunction, Remaining, STATE, Stamped, Target,
+};
 use tidegate_engine::state::paged::{Edit, ListOrder, PagedMap, Pages, Tree};
+
+/// The name of a state without content. Version 0.1.2 refuses it, instead of keeping the same first values for ever.
+const FIRST_VALUES: &str = "$first values";
 
 /// Takes rows with their key, the values that it reads, and those that it passes on. Emits the last of these, and then its
 /// results: the aggregates, and both ranks if they are wanted.
@@ -60,12 +67,14 @@ impl Ranks {
 type Tail<'a> = Tree<'a, Value, Value, i64>;
 
 impl Frames {
+    /// Adds a row, or takes it back if the `remaining` ones are given.
     fn add(
         &self,
         Target { key, acc, tails }: Target<'_, Value, Self>,
         row: &Row,
-        weight: i64,
+        mut remaining: Option<Remaining<'_, Value, Row>>,
     ) -> Result {
+        let weight = if remaining.is_some() { -1 } else { 1 };
         for ((call, accumulator), position) in self.calls.iter().zip(&mut acc.accumulators).zip(0..)
         {
             let value = call.argument(row);
@@ -75,13 +84,81 @@ impl Frames {
             }
 
             let way = [ACCUMULATOR, 0, position];
+            if slides_first(call) {
+                if let Accumulator::Sorted(head) = accumulator {
+                    // Version 0.1.2 has kept an index of all values.
+                    if head.len() >= tails.min_head() {
+                        tails.clear(key, &way)?;
+                    }
+                    *accumulator = Accumulator::Single(arrivals::result(head));
+                }
+                move_first(call, accumulator, value, remaining.as_mut())?;
+                continue;
+            }
+
             if value.is_unknown() {
                 tails.clear(key, &way)?;
             }
             add_in_turn(call, accumulator, tails.tree(key, &way), value, weight)?;
+            if let Some(rows) = remaining.as_mut().filter(|_| !value.is_missing()) {
+                move_back(call, accumulator, value, rows)?;
+            }
         }
         Ok(())
     }
+}
+
+/// Moves a distinct value of `LISTAGG` or `ARRAY_AGG`, whose first row has left, to the place of its next one.
+fn move_back(
+    call: &Call,
+    accumulator: &mut Accumulator,
+    value: &Value,
+    rows: &mut Remaining<'_, Value, Row>,
+) -> Result {
+    let (Aggregate::List | Aggregate::Array, Accumulator::Distinct(distinct)) =
+        (call.function, accumulator)
+    else {
+        return Ok(());
+    };
+    let Accumulator::Texts(values) = &mut distinct.1 else { return Ok(()) };
+    let values = values.as_list();
+    let Some(start) = values.iter().position(|known| known == value) else { return Ok(()) };
+
+    // The other values are in the order of their first rows. This passes those that come before its next row.
+    let end = Cell::new(start + 1);
+    rows.find_map(|row| {
+        let next = call.argument(row);
+        if values.get(end.get()) == Some(next) {
+            end.update(|end| end + 1);
+        }
+        (next == value || end.get() == values.len()).then_some(())
+    })?;
+    values[start..end.get()].rotate_left(1);
+    Ok(())
+}
+
+/// Returns `true` for `FIRST_VALUE` in a frame that rows leave.
+fn slides_first(call: &Call) -> bool {
+    call.function == Aggregate::First && call.retracts
+}
+
+/// Keeps only the first value. When that leaves, the frame's own rows have the next one, so each is searched once.
+fn move_first(
+    call: &Call,
+    accumulator: &mut Accumulator,
+    value: &Value,
+    remaining: Option<&mut Remaining<'_, Value, Row>>,
+) -> Result {
+    match (accumulator, remaining) {
+        (accumulator, None) => call.add(accumulator, value, 1),
+        (Accumulator::Single(first), Some(rows)) if !value.is_null() => {
+            let next = rows
+                .find_map(|row| Some(call.argument(row)).filter(|next| !next.is_null()).cloned())?;
+            *first = next.into();
+        }
+        _ => {}
+    }
+    Ok(())
 }
 
 /// Adds a value, or takes the oldest one back. In that order, a value that a newer one beats can never be the result, so it is
@@ -94,9 +171,7 @@ fn add_in_turn(
     weight: i64,
 ) -> Result {
     let head = match accumulator {
-        Accumulator::Sorted(head) if !value.is_missing() && call.function != Aggregate::First => {
-            head
-        }
+        Accumulator::Sorted(head) if !value.is_missing() => head,
         _ => return call.add_paged(accumulator, tail, value, weight),
     };
 
@@ -144,6 +219,7 @@ impl FrameFunction<Value> for Frames {
     type Row = Row;
     type Rank = Value;
     type Acc = Totals;
+    type EarlierAcc = Totals;
     type Tails = Pages<Value, Value, i64>;
     type Out = RowChange;
 
@@ -194,15 +270,24 @@ impl FrameFunction<Value> for Frames {
         }
     }
 
+    fn upgrade(totals: Totals) -> Totals {
+        totals
+    }
+
     fn insert(&self, target: Target<'_, Value, Self>, row: &Row) -> Result {
         if let Some(ranks) = &mut target.acc.ranks {
             ranks.add(self.order().rank(row));
         }
-        self.add(target, row, 1)
+        self.add(target, row, None)
     }
 
-    fn retract(&self, target: Target<'_, Value, Self>, row: &Row) -> Result<bool> {
-        self.add(target, row, -1).map(|()| true)
+    fn retract(
+        &self,
+        target: Target<'_, Value, Self>,
+        row: &Row,
+        remaining: Remaining<'_, Value, Row>,
+    ) -> Result<bool> {
+        self.add(target, row, Some(remaining)).map(|()| true)
     }
 
     fn may_have_traces(&self, totals: &Totals) -> bool {
@@ -239,6 +324,9 @@ impl FrameFunction<Value> for Frames {
         state: &mut StateVisitor<'_>,
     ) -> Result {
         self.passed.state("columns", state)?;
+        if self.calls.iter().any(slides_first) {
+            state.value(FIRST_VALUES, &mut true, |_, _| true)?;
+        }
         tails.state::<E>(self.calls.iter().any(Call::keeps_counts), state)
     }
 

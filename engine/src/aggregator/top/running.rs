@@ -1,7 +1,8 @@
 //! The best of rows that come and go.
 
 use super::Top;
-use crate::aggregator::{Retract, Tails};
+use super::sliding::SlidingTop;
+use crate::aggregator::{Aggregator, Retract, Slide, Tails};
 use crate::checkpoint::{Key, StateValue, canonical};
 use crate::error::Result;
 use crate::state::paged::{ListOrder, PagedList, Place, Tree};
@@ -28,6 +29,29 @@ impl<T: StateValue + Clone, S: PartialOrd + 'static, F: Fn(&T) -> S> ListOrder<T
 }
 
 impl<F> Top<F> {
+    /// Adds a row where none ever leaves, and keeps only the best. Version 0.1.2 has kept all of them.
+    pub(super) fn insert_for_good<G: Key, T: StateValue + Clone, S: PartialOrd + 'static>(
+        &self,
+        first: &mut Vec<T>,
+        row: &T,
+        group: &G,
+        tails: &mut Tails,
+    ) -> Result
+    where
+        F: Fn(&T) -> S + Clone + Send + 'static,
+    {
+        let Some(tail) = tails.after(first.len(), group) else {
+            first.truncate(self.n);
+            self.add_ref(first, row);
+            return Ok(());
+        };
+
+        self.change(first, tail, |rows| {
+            rows.insert(row.clone(), Ordering::Greater)?;
+            rows.truncate(self.n)
+        })
+    }
+
     /// Changes the rows of a large group.
     fn change<G: Key, T: StateValue + Clone, R>(
         &self,
@@ -136,5 +160,12 @@ where
             best.extend(items.iter().take(self.n - best.len()).map(|(_, row)| row.clone()));
         }
         Ok(best)
+    }
+
+    fn sliding<G: Key>(
+        &self,
+        do_rows_leave: bool,
+    ) -> impl Slide<G, T, Running = Vec<T>, Out = Vec<T>> + use<T, S, F, G> {
+        SlidingTop { top: self.clone(), do_rows_leave }
     }
 }

@@ -1,7 +1,7 @@
 //! The part of `over` that knows the rows: their order, and their aggregates.
 
-use crate::aggregator::{Retract, Tails};
-use crate::checkpoint::schema::Shape;
+use super::Remaining;
+use crate::aggregator::{Retract, Slide};
 use crate::checkpoint::{Key, StateParameters, StateValue, StateVisitor};
 use crate::error::Result;
 use crate::state::paged::{ByArrival, ListOrder};
@@ -25,6 +25,8 @@ pub trait FrameFunction<K>: Clone + Send + 'static {
     type Rank: StateValue + Clone;
     /// The accumulator of a frame.
     type Acc: StateValue;
+    /// The accumulator that version 0.1.2 has stored.
+    type EarlierAcc: StateValue;
     /// The pages in which large accumulators continue.
     type Tails;
     /// A record with its results.
@@ -50,11 +52,19 @@ pub trait FrameFunction<K>: Clone + Send + 'static {
     /// Returns an empty accumulator.
     fn create(&self) -> Self::Acc;
 
+    /// Converts an earlier accumulator. If rows leave the frame, it is replaced before its next use.
+    fn upgrade(earlier: Self::EarlierAcc) -> Self::Acc;
+
     /// Adds a row.
     fn insert(&self, target: Target<'_, K, Self>, row: &Self::Row) -> Result;
 
     /// Takes the oldest row out. Returns `false` if the accumulator shows that it was never added.
-    fn retract(&self, target: Target<'_, K, Self>, row: &Self::Row) -> Result<bool>;
+    fn retract(
+        &self,
+        target: Target<'_, K, Self>,
+        row: &Self::Row,
+        remaining: Remaining<'_, K, Self::Row>,
+    ) -> Result<bool>;
 
     /// Returns `true` if rows that have left may still affect an accumulator, as through rounding.
     fn may_have_traces(&self, acc: &Self::Acc) -> bool;
@@ -89,22 +99,33 @@ pub struct Target<'a, K, F: FrameFunction<K>> {
     pub tails: &'a mut F::Tails,
 }
 
-/// Gives each record with the result of an aggregator.
-pub(crate) struct WithAggregate<T, A>(pub A, pub PhantomData<fn(T)>);
-
-impl<T, A: Clone> Clone for WithAggregate<T, A> {
-    fn clone(&self) -> Self {
-        WithAggregate(self.0.clone(), PhantomData)
+/// Returns the function that gives each record with the result of an aggregator.
+pub(crate) fn with_aggregate<K: Key, T: StateValue + Clone, A: Retract<T>>(
+    aggregator: &A,
+    do_rows_leave: bool,
+) -> impl FrameFunction<K, In = T, Out = (T, A::Out)> + use<K, T, A> {
+    WithAggregate {
+        slide: aggregator.sliding::<K>(do_rows_leave),
+        parameters: aggregator.state_parameters(),
+        records: PhantomData,
     }
 }
 
-impl<K: Key, T: StateValue + Clone, A: Retract<T>> FrameFunction<K> for WithAggregate<T, A> {
+#[derive(Clone)]
+struct WithAggregate<T, S> {
+    slide: S,
+    parameters: StateParameters,
+    records: PhantomData<fn(T)>,
+}
+
+impl<K: Key, T: StateValue + Clone, S: Slide<K, T>> FrameFunction<K> for WithAggregate<T, S> {
     type In = T;
     type Row = T;
     type Rank = ();
-    type Acc = A::Running;
-    type Tails = Tails;
-    type Out = (T, A::Out);
+    type Acc = S::Acc;
+    type EarlierAcc = S::Running;
+    type Tails = S::Pages;
+    type Out = (T, S::Out);
 
     fn store(&self, record: T) -> T {
         record
@@ -122,40 +143,52 @@ impl<K: Key, T: StateValue + Clone, A: Retract<T>> FrameFunction<K> for WithAggr
         time.0.cmp(&current.0.saturating_add(distance))
     }
 
-    fn create(&self) -> A::Running {
-        A::Running::default()
+    fn create(&self) -> S::Acc {
+        S::Acc::default()
+    }
+
+    fn upgrade(earlier: S::Running) -> S::Acc {
+        S::upgrade(earlier)
     }
 
     fn insert(&self, Target { key, acc, tails }: Target<'_, K, Self>, row: &T) -> Result {
-        self.0.insert_paged(acc, row, key, tails)
+        self.slide.enter(acc, row, key, tails)
     }
 
-    fn retract(&self, Target { key, acc, tails }: Target<'_, K, Self>, row: &T) -> Result<bool> {
-        self.0.retract_paged(acc, row, key, tails)
+    fn retract(
+        &self,
+        Target { key, acc, tails }: Target<'_, K, Self>,
+        row: &T,
+        _: Remaining<'_, K, T>,
+    ) -> Result<bool> {
+        self.slide.leave(acc, row, key, tails)
     }
 
-    /// Any aggregator may have floats, or read other values than before a savepoint.
-    fn may_have_traces(&self, _: &A::Running) -> bool {
-        true
+    fn may_have_traces(&self, _: &S::Acc) -> bool {
+        self.slide.rereads_rows()
     }
 
     fn result(&self, Target { key, acc, tails }: Target<'_, K, Self>, row: T) -> Result<Self::Out> {
-        Ok((row, self.0.current_paged(acc, key, tails)?))
+        Ok((row, self.slide.evaluate(acc, key, tails)?))
     }
 
-    fn tails(&self) -> Tails {
-        self.0.tails::<K>(&[ACCUMULATOR])
+    fn tails(&self) -> S::Pages {
+        self.slide.pages(&[ACCUMULATOR])
     }
 
-    fn clear(&self, key: &K, tails: &mut Tails) -> Result {
-        tails.clear_any(key)
+    fn clear(&self, key: &K, tails: &mut S::Pages) -> Result {
+        S::clear(key, tails)
     }
 
-    fn state<E: StateValue>(&mut self, tails: &mut Tails, state: &mut StateVisitor<'_>) -> Result {
-        tails.state(Shape::of::<E>, state)
+    fn state<E: StateValue>(
+        &mut self,
+        tails: &mut S::Pages,
+        state: &mut StateVisitor<'_>,
+    ) -> Result {
+        S::state::<E>(tails, state)
     }
 
     fn state_parameters(&self) -> StateParameters {
-        self.0.state_parameters()
+        self.parameters.clone()
     }
 }

@@ -25,6 +25,9 @@ const DELAYED: &[u32] = &[3];
 /// Expiry times are rounded up to this fraction of the lifetime, so that a busy key has only a few timers.
 const EXPIRIES_PER_LIFETIME: i64 = 4;
 
+/// The count of retracted rows that marks a converted accumulator, from which no row can leave.
+const CONVERTED: u64 = u64::MAX;
+
 /// The entry of a key.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Partition<R, A> {
@@ -37,7 +40,7 @@ pub(super) struct Partition<R, A> {
     delayed: Queue<Stamped<R>>,
     /// The number of waiting rows that have entered it.
     ahead: u64,
-    /// The number of rows that have left the accumulator since it was empty.
+    /// The number of rows that have left the accumulator since it was empty, or [`CONVERTED`].
     retracted: u64,
     /// The number of rows at the front of `inside` that a new accumulator still lacks.
     uncounted: u64,
@@ -78,6 +81,29 @@ impl<R: StateValue, A> Partition<R, A> {
     /// Returns the distance in rows from the current one to the next that enters the frame.
     fn next_distance(&self) -> i64 {
         self.ahead as i64 - self.delayed.len() as i64
+    }
+
+    /// Converts an entry that an earlier version has saved.
+    pub fn upgrade<New>(self, convert: fn(A) -> New) -> Partition<R, New> {
+        let Partition { waiting, acc, inside, delayed, ahead, uncounted, newest, expires, .. } =
+            self;
+        let (acc, retracted) = (acc.map(convert), CONVERTED);
+        Partition { waiting, acc, inside, delayed, ahead, retracted, uncounted, newest, expires }
+    }
+}
+
+/// The rows that stay in a frame when its oldest one leaves.
+pub struct Remaining<'a, K, R> {
+    key: &'a K,
+    rows: &'a mut Queue<Stamped<R>>,
+    pages: &'a mut QueuePages<K, Stamped<R>>,
+}
+
+impl<K: Key, R: StateValue> Remaining<'_, K, R> {
+    /// Returns the first result of `find`, from the oldest row on.
+    #[inline]
+    pub fn find_map<V>(&mut self, find: impl Fn(&R) -> Option<V>) -> Result<Option<V>> {
+        self.rows.find_map(self.pages.tree(self.key, INSIDE), |(_, row)| find(row))
     }
 }
 
@@ -146,6 +172,13 @@ impl<K: Key, F: FrameFunction<K>> Slider<K, F> {
             }
             entry.newest = time;
         }
+        // An earlier recount must finish first, because it has rotated the queue.
+        if entry.retracted == CONVERTED
+            && entry.uncounted == 0
+            && self.frame.start != Bound::Unbounded
+        {
+            self.start_recount(key, entry)?;
+        }
 
         let has_moved =
             self.recount(key, entry)? || self.leave(key, entry)? || self.enter(key, entry)?;
@@ -183,18 +216,25 @@ impl<K: Key, F: FrameFunction<K>> Slider<K, F> {
             return Ok(false);
         };
         let acc = entry.acc.get_or_insert_with(|| self.function.create());
-        let was_known = self.function.retract(Target { key, acc, tails: &mut self.tails }, &row)?;
+        let remaining = Remaining { key, rows: &mut entry.inside, pages: &mut self.queues };
+        let was_known =
+            self.function.retract(Target { key, acc, tails: &mut self.tails }, &row, remaining)?;
         entry.retracted += 1;
 
         // Starting again once in each length of the frame costs one further insertion for each row.
         if !was_known || entry.retracted >= entry.inside.len() && self.function.may_have_traces(acc)
         {
-            *acc = self.function.create();
-            self.function.clear(key, &mut self.tails)?;
-            entry.retracted = 0;
-            entry.uncounted = entry.inside.len();
+            self.start_recount(key, entry)?;
         }
         Ok(true)
+    }
+
+    /// Empties the accumulator, so that the next steps add the rows of the frame again.
+    fn start_recount(&mut self, key: &K, entry: &mut PartitionOf<K, F>) -> Result {
+        entry.acc = Some(self.function.create());
+        entry.retracted = 0;
+        entry.uncounted = entry.inside.len();
+        self.function.clear(key, &mut self.tails)
     }
 
     /// Adds a row of the frame to a new accumulator. After all of them, the queue has its old order again.

@@ -1,15 +1,17 @@
 //! Frames against a model that looks at all rows for each one.
 
 use super::*;
-use crate::aggregator::{Count, Retract, avg, distinct, sum};
+use crate::aggregator::{Count, Retract, avg, distinct, filtered, max, min, sum, top};
 use crate::testing::OperatorHarness;
 use crate::testing::cut::{Case, Kept, Numbered, Step, cuts, script};
 use proptest::prelude::*;
-use std::marker::PhantomData;
 
-fn over<A: Retract<Numbered>>(frame: Frame, aggregator: A) -> Over<u8, WithAggregate<Numbered, A>> {
-    OverFactory { frame, function: WithAggregate(aggregator, PhantomData), late_output: None }
-        .operator()
+fn over<A: Retract<Numbered>>(
+    frame: Frame,
+    aggregator: A,
+) -> impl Operator<Keyed<u8, Numbered>, Out = (Numbered, A::Out)> {
+    let function = with_aggregate::<u8, _, _>(&aggregator, frame.start != Bound::Unbounded);
+    OverFactory { frame, function, late_output: None }.operator()
 }
 
 fn key_of((key, _): &Numbered) -> u8 {
@@ -52,7 +54,8 @@ fn accepted(script: &[Step<Numbered>], clock: FrameClock) -> Vec<(i64, Numbered)
     rows
 }
 
-fn model(script: &[Step<Numbered>], frame: Frame) -> Vec<(Numbered, (u64, u32, u64))> {
+/// Returns each row with the rows of its frame.
+fn model(script: &[Step<Numbered>], frame: Frame) -> Vec<(Numbered, Vec<Numbered>)> {
     let rows = accepted(script, frame.clock);
     let lives = rows.chunk_by(|(earlier, one), (later, other)| {
         key_of(one) == key_of(other)
@@ -73,8 +76,7 @@ fn model(script: &[Step<Numbered>], frame: Frame) -> Vec<(Numbered, (u64, u32, u
                 locate(*index, frame.start).is_ge() && locate(*index, frame.end).is_le()
             });
 
-            let count = inside.clone().count() as u64;
-            results.push((*row, (count, inside.map(|index| life[index].1.1).sum(), count)));
+            results.push((*row, inside.map(|index| life[index].1).collect()));
         }
     }
     results.sort_unstable();
@@ -93,21 +95,102 @@ proptest! {
         let emitted = case.run(&script, &[], Kept::InMemory).emitted;
         let mut results: Vec<_> = emitted.into_iter().map(|(_, result)| result).collect();
         results.sort_unstable();
-        prop_assert_eq!(results, model(&script, frame));
+        let expected = model(&script, frame).into_iter().map(|(row, rows)| {
+            let count = rows.len() as u64;
+            (row, (count, rows.iter().map(position).sum::<u32>(), count))
+        });
+        prop_assert_eq!(results, Vec::from_iter(expected));
+        case.holds(&script, &cuts)?;
+    }
+
+    #[test]
+    fn extremes_are_those_of_the_frame_through_restarts(script in script(), cuts in cuts(), frame in frames()) {
+        let score = |row: &Numbered| row.1 * 7919 % 151;
+        let is_wanted = |row: &Numbered| !row.1.is_multiple_of(3);
+        let make = || over(frame, (filtered(is_wanted, (min(score), max(score))), top(5, score)));
+        let case = Case { make: &make, key: key_of, tag: &SideOutput::<()>::new("late") };
+
+        let emitted = case.run(&script, &[], Kept::InMemory).emitted;
+        let mut results: Vec<_> = emitted.into_iter().map(|(_, result)| result).collect();
+        results.sort_unstable();
+        let expected = model(&script, frame).into_iter().map(|(row, mut rows)| {
+            let wanted = rows.iter().filter(|row| is_wanted(row)).map(score);
+            let extremes = wanted.clone().min().zip(wanted.max());
+            rows.sort_by_key(|row| std::cmp::Reverse(score(row)));
+            rows.truncate(5);
+            (row, (extremes, rows))
+        });
+        prop_assert_eq!(results, Vec::from_iter(expected));
+        case.holds(&script, &cuts)?;
+    }
+
+    /// Without an aggregator that rereads rows, the accumulator is never built again.
+    #[test]
+    fn partial_results_last_through_restarts(script in script(), cuts in cuts(), frame in frames()) {
+        let score = |row: &Numbered| row.1 * 7919 % 151;
+        let make = || over(frame, (sum(|row: &Numbered| row.1), top(3, score)));
+        let case = Case { make: &make, key: key_of, tag: &SideOutput::<()>::new("late") };
+
+        let emitted = case.run(&script, &[], Kept::InMemory).emitted;
+        let mut results: Vec<_> = emitted.into_iter().map(|(_, result)| result).collect();
+        results.sort_unstable();
+        let expected = model(&script, frame).into_iter().map(|(row, mut rows)| {
+            let total = rows.iter().map(|row| row.1).sum::<u32>();
+            rows.sort_by_key(|row| std::cmp::Reverse(score(row)));
+            rows.truncate(3);
+            (row, (total, rows))
+        });
+        prop_assert_eq!(results, Vec::from_iter(expected));
         case.holds(&script, &cuts)?;
     }
 }
 
-#[test]
-fn a_float_leaves_no_trace_after_another_frame() {
-    let value = |(_, number): &Numbered| if *number == 5 { f64::NAN } else { 1.0 };
-    let mut harness =
-        OperatorHarness::keyed(over(Frame::rows(4).processing_time(), avg(value)), key_of);
-    (0..20).for_each(|number| harness.push(0, (0, number)).unwrap());
+/// Returns the results of the rows 0, 1, 2 and so on of one key, each in its own millisecond.
+fn results<A: Retract<Numbered>>(frame: Frame, aggregator: A, rows: u32) -> Vec<A::Out> {
+    let mut harness = OperatorHarness::keyed(over(frame, aggregator), key_of);
+    (0..rows).for_each(|number| harness.push(number.into(), (0, number)).unwrap());
+    harness.end().unwrap();
+    harness.values().into_iter().map(|(_, result)| result).collect()
+}
 
-    let averages = harness.values();
-    assert!(averages[8].1.is_nan());
-    assert!(averages[13..].iter().all(|(_, average)| *average == 1.0));
+#[test]
+fn a_value_that_has_left_leaves_no_trace() {
+    for outlier in [9.9e37, f64::INFINITY, f64::NAN] {
+        for place in 0..8 {
+            let value = move |(_, n): &Numbered| if *n == place { outlier } else { f64::from(*n) };
+            let means = results(Frame::time(Duration::from_millis(3)), avg(value), 20);
+            for (mean, n) in means.into_iter().zip(0..).skip(place as usize + 4) {
+                assert_eq!(mean, f64::from(n) - 1.5, "{outlier} at {place}");
+            }
+        }
+    }
+}
+
+#[test]
+fn only_the_sum_of_the_whole_frame_must_fit() {
+    const LARGE: i32 = 1_500_000_000;
+    let value = |(_, n): &Numbered| [-LARGE, LARGE, LARGE][*n as usize % 3];
+    assert_eq!(results(Frame::rows(3), sum(value), 12)[2..], [LARGE; 10]);
+    let value = |(_, n): &Numbered| [i128::MAX, -i128::MAX, -i128::MAX][*n as usize % 3];
+    assert_eq!(results(Frame::rows(3), sum(value), 12)[2..], [-i128::MAX; 10]);
+
+    let too_large =
+        crate::error::catch(|| Ok(results(Frame::rows(2), sum(|_: &Numbered| 200_u8), 2)));
+    assert!(too_large.unwrap_err().to_string().contains("overflow of u8"));
+}
+
+#[test]
+fn an_unbounded_frame_keeps_only_its_results() {
+    let saved_bytes = |rows: u32| {
+        let value = |row: &Numbered| row.1;
+        let aggregator = (min(value), max(value), sum(value), top(3, value));
+        let mut harness =
+            OperatorHarness::keyed(over(Frame::unbounded().processing_time(), aggregator), key_of);
+        (1000..1000 + rows).for_each(|number| harness.push(0, (0, number)).unwrap());
+        let states = harness.save().unwrap().states;
+        states.iter().map(|state| state.data.bytes()).max().unwrap()
+    };
+    assert!(saved_bytes(5000) <= saved_bytes(500) + 8, "{}", saved_bytes(5000));
 }
 
 #[test]

@@ -128,6 +128,11 @@ impl<'a, K: Key, T: StateValue, O: ListOrder<T>, I: TailIndex<O::Rank, T>>
         Ok(())
     }
 
+    /// Tells the supervisor that a loop over all items has come to this step.
+    pub(super) fn report_progress(&self, step: usize) {
+        self.tail.report_progress(step);
+    }
+
     /// Returns the number of items.
     pub fn len(&self) -> usize {
         self.head.len() + self.tail_len
@@ -304,6 +309,15 @@ impl<'a, K: Key, T: StateValue, O: ListOrder<T>, I: TailIndex<O::Rank, T>>
             self.move_up()?;
         }
         Ok(item)
+    }
+
+    /// Removes all items but the first `len`.
+    pub(crate) fn truncate(&mut self, len: usize) -> Result {
+        for index in (len..self.len()).rev() {
+            self.report_progress(index);
+            self.remove(index)?;
+        }
+        Ok(())
     }
 
     fn move_up(&mut self) -> Result {

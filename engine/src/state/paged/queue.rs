@@ -15,7 +15,8 @@ pub const QUEUE_LIMITS: Limits = Limits { head: 2, head_in_memory: 2, page: 8 };
 
 /// The further chunks of all keys.
 pub type QueuePages<K, T> = Pages<K, Place<()>, VecDeque<T>>;
-type Tail<'a, K, T> = Tree<'a, K, Place<()>, VecDeque<T>>;
+/// The further chunks of one key.
+pub type QueueTail<'a, K, T> = Tree<'a, K, Place<()>, VecDeque<T>>;
 
 /// The part of a queue that is in its key's entry. It has both ends.
 #[derive(Serialize, Deserialize)]
@@ -43,7 +44,7 @@ impl<T: StateValue> Queue<T> {
     }
 
     #[inline]
-    pub fn push<K: Key>(&mut self, tail: Tail<'_, K, T>, item: T) -> Result {
+    pub fn push<K: Key>(&mut self, tail: QueueTail<'_, K, T>, item: T) -> Result {
         if self.newest.len() >= CHUNK_ITEMS {
             let full = std::mem::replace(&mut self.newest, VecDeque::with_capacity(CHUNK_ITEMS));
             PagedList::new(&mut self.chunks, tail, ByArrival, ())?
@@ -56,7 +57,7 @@ impl<T: StateValue> Queue<T> {
     }
 
     #[inline]
-    pub fn pop<K: Key>(&mut self, tail: Tail<'_, K, T>) -> Result<Option<T>> {
+    pub fn pop<K: Key>(&mut self, tail: QueueTail<'_, K, T>) -> Result<Option<T>> {
         let item = self.chunks.front_mut().unwrap_or(&mut self.newest).pop_front();
         self.len = self.len.saturating_sub(1);
 
@@ -64,6 +65,44 @@ impl<T: StateValue> Queue<T> {
             PagedList::new(&mut self.chunks, tail, ByArrival, ())?.remove(0)?;
         }
         Ok(item)
+    }
+
+    /// Changes each item, from the newest to the oldest.
+    pub fn update_backwards<K: Key>(
+        &mut self,
+        tail: QueueTail<'_, K, T>,
+        mut update: impl FnMut(&mut T),
+    ) -> Result {
+        self.newest.iter_mut().rev().for_each(&mut update);
+
+        let mut chunks = PagedList::new(&mut self.chunks, tail, ByArrival, ())?;
+        for index in (0..chunks.len()).rev() {
+            chunks.report_progress(index);
+            chunks.item_mut(index)?.iter_mut().rev().for_each(&mut update);
+        }
+        Ok(())
+    }
+
+    /// Returns the first result of `find`, from the oldest item on.
+    #[inline]
+    pub fn find_map<K: Key, R>(
+        &mut self,
+        tail: QueueTail<'_, K, T>,
+        find: impl Fn(&T) -> Option<R>,
+    ) -> Result<Option<R>> {
+        // Most searches end at the first item, which needs no page.
+        if let Some(found) = self.front().and_then(&find) {
+            return Ok(Some(found));
+        }
+
+        let mut chunks = PagedList::new(&mut self.chunks, tail, ByArrival, ())?;
+        for index in 0..chunks.len() {
+            chunks.report_progress(index);
+            if let Some(found) = chunks.item(index)?.iter().find_map(&find) {
+                return Ok(Some(found));
+            }
+        }
+        Ok(self.newest.iter().find_map(find))
     }
 }
 
