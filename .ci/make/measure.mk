@@ -53,9 +53,9 @@ GROWTH = program=$${TIDEGATE_GROWTH:-$$(.ci/example accounts full)} && cargo bui
 growth: growth-keys growth-sizes ## Count a job's bytes, requests, threads and memory, and repeat with ten times its parallelism, state and age
 	@$(GROWTH) --test recovery --test kafka -- --include-ignored --nocapture --quiet --test-threads 1 growth::
 
-growth-keys: setup-test ## Measure one large key; FIGURES chooses among operators, size, sorting and flink
+growth-keys: setup-test ## Measure one large key; FIGURES chooses among operators, size, sorting, frames, collections and flink
 	cargo build $(FAST) --exclude engine-docs --bin tidegate-sql --example large_key
-	TIDEGATE_PROGRAMS=$(CARGO_TARGET_DIR)/release python3 -B integration-tests/sql/growth.py $(or $(FIGURES),operators size sorting frames)
+	TIDEGATE_PROGRAMS=$(CARGO_TARGET_DIR)/release python3 -B integration-tests/sql/growth.py $(or $(FIGURES),operators size sorting frames collections)
 
 growth-sizes: setup-test ## Measure state beyond memory at each size of a key, with short and long rows; ONLY=text chooses jobs
 	cargo build $(FAST) --exclude engine-docs --bin tidegate-sql --example key_sizes

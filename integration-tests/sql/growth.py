@@ -1,6 +1,7 @@
 """Measures the costs of one large key, with optimised programs. A figure beyond its limit is an error."""
 
 import argparse
+import json
 import os
 import re
 import subprocess
@@ -43,6 +44,9 @@ ROLLING = {
 }
 KINDS = ["sorted-state", "map-state", "in-order", "first", "interval-join", "as-of-join", "extremes", "distinct", "top", "sessions"]
 KINDS += ["frames", "outer-join", "foreign-key"]
+# Rows behind UNNEST share the arrays a and d, and the map m. The array n is NULL.
+SHARED_READS = ["a[i]", "m[x]", "CARDINALITY(a)", "IF(a IS NULL, 0, 1)", "COALESCE(n, a)[i]", "IF(x < 0, b, a)[i]"]
+SHARED_READS += ["(CASE WHEN x >= 0 THEN a END)[i]", "CASE WHEN i <= CARDINALITY(a) THEN a[i + 0] END", "d[1][i]"]
 QUIET = ["--parallelism=1", "--progress=off"]
 
 
@@ -86,9 +90,7 @@ def operators() -> bool:
     jobs = {f"SQL, {name}": [[SQL, script(name, rows)] for rows in sizes] for name in QUERIES}
     program = f"{PROGRAMS}/examples/large_key"
     for kind in KINDS:
-        # A frame holds a tenth of the rows. It needs more of them to have pages at both sizes, as the other jobs do.
-        counts = [5 * rows for rows in sizes] if kind == "frames" else sizes
-        jobs[f"Rust, {kind}"] = [[program, kind, str(rows), f"--disorder={rows}"] for rows in counts]
+        jobs[f"Rust, {kind}"] = [[program, kind, str(rows), f"--disorder={rows}"] for rows in sizes]
 
     worst = 0.0
     for name, commands in jobs.items():
@@ -105,6 +107,43 @@ def frames() -> bool:
     small, large = map(min, zip(*runs, strict=True))
     print(f"growth: frames of 10 and 100,000 rows: {small:.2f} and {large:.2f} CPU-s, {large / small:.1f} times", flush=True)
     return bool(large <= 2 * small)
+
+
+@cache
+def shared_collections(items: int) -> str:
+    """Declares a table with one row, each of whose collections has the numbers below `items`."""
+    numbers = list(range(items))
+    path = folder() / "row.json"
+    path.write_text(json.dumps({"a": numbers, "b": numbers, "d": [numbers], "m": dict(enumerate(numbers))}))
+    columns = "a ARRAY<INT>, b ARRAY<BIGINT>, d ARRAY<ARRAY<INT>>, m MAP<INT, INT>, n ARRAY<BIGINT>"
+    return f"CREATE TABLE t ({columns}) {files(path, 'json', ", 'max-record-size' = '16 mb'")}"
+
+
+def compare(name: str, baseline: str, script: str, *options: str) -> float:
+    """Returns the higher of the ratios of CPU time and memory, by the best of three runs in turns."""
+    runs = [[measure(SQL, text, *options) for text in (baseline, script)] for _ in range(3)]
+    low, high = (Usage(min(run.seconds for run in usages), min(run.megabytes for run in usages)) for usages in zip(*runs, strict=True))
+    time, memory = high.seconds / low.seconds, high.megabytes / low.megabytes
+    print(f"growth: {name}: {high.seconds:.2f} CPU-s, {time:.1f} times; {high.megabytes} MB, {memory:.1f} times", flush=True)
+    return max(time, memory)
+
+
+def collections() -> bool:
+    """Compares reads of a shared collection with none, a long frame of FIRST_VALUE with a short one, and COLLECT at two sizes."""
+    ratios = []
+    sink = "CREATE TABLE o (a BIGINT, b BIGINT) WITH ('connector' = 'blackhole');"
+    for items in (8_000, 100_000):
+        unnest = f"{shared_collections(items)} {sink} INSERT INTO o SELECT x, {{}} FROM t, UNNEST(b) WITH ORDINALITY AS u (x, i)"
+        ratios += [compare(f"{read} of {items:,} items", unnest.format("i"), unnest.format(read)) for read in SHARED_READS]
+
+    first = streaming(200_000) + "INSERT INTO o SELECT k, first_value(v) OVER (ORDER BY t ROWS {} PRECEDING) FROM e"
+    for place, options in {"memory": [], "RocksDB": ["--state-backend=rocksdb", "--state-memory=16"]}.items():
+        ratios.append(compare(f"FIRST_VALUE of 100,000 rows in {place}", first.format(10), first.format(100_000), *options))
+
+    # The values are all different, and come in no order.
+    collect = "SELECT CARDINALITY(COLLECT(MOD(v * 7654321, 1000003))) FROM e"
+    growth = compare("COLLECT of 8 times the values", tables(50_000) + collect, tables(400_000) + collect)
+    return max(ratios) <= 2 and growth <= 12
 
 
 def streaming(rows: int) -> str:
@@ -222,7 +261,7 @@ def size() -> bool:
 
 
 if __name__ == "__main__":
-    figures = {figure.__name__: figure for figure in (operators, size, sorting, frames, flink, rolling)}
+    figures = {figure.__name__: figure for figure in (operators, size, sorting, frames, collections, flink, rolling)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("figures", nargs="+", choices=figures)
     if missed := [name for name in parser.parse_args().figures if not figures[name]()]:

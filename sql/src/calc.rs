@@ -1,5 +1,6 @@
 //! Computes filters and expressions for a batch of rows. A bad row fails alone.
 
+mod bytes;
 mod columns;
 pub mod compile;
 mod inputs;
@@ -7,6 +8,7 @@ pub mod intervals;
 
 use crate::functions::ambient::{Ambient, Surroundings};
 use crate::functions::on_values::{OnValues, share_neighbours};
+use crate::functions::typed::references::{Scope, resolve};
 use crate::row::arrays::from_array;
 use crate::row::text::{self, Style};
 use crate::row::view::named;
@@ -57,14 +59,20 @@ pub struct Path {
 #[derive(PartialEq)]
 enum Input {
     Column(Path),
+    /// The [references](crate::functions::typed::references) to a collection or a `ROW`.
+    Reference(Path),
     Ambient(Ambient),
 }
 
 /// An expression that DataFusion evaluates for a batch of rows.
 pub struct Formula {
     physical: Arc<dyn PhysicalExpr>,
+    /// Returns references to the same results, if they are collections.
+    by_reference: Option<Arc<dyn PhysicalExpr>>,
     on_values: Option<OnValues>,
     inputs: Vec<Input>,
+    /// The inputs whose size decides its cost.
+    copied: Vec<Path>,
     schema: SchemaRef,
     /// The expression as a user would write it.
     text: String,
@@ -274,6 +282,18 @@ impl Program {
         if batch.rows.is_empty() {
             return Vec::new();
         }
+        if formula.count_fitting(&batch.rows) < batch.rows.len() {
+            let mut values = Vec::with_capacity(batch.rows.len());
+            while let rest @ [_, ..] = &batch.rows[values.len()..] {
+                let part = rest[..formula.count_fitting(rest)].iter().copied();
+                values.extend(self.evaluate_known(
+                    formula,
+                    &mut Inputs::new(part, batch.around),
+                    failures,
+                ));
+            }
+            return values;
+        }
 
         let result = catch(|| formula.evaluate(batch).map_err(|error| Error::user(reason(&error))));
         match (result, &batch.rows[..]) {
@@ -297,6 +317,15 @@ impl Program {
     }
 }
 
+impl Input {
+    fn path(&self) -> Option<&Path> {
+        match self {
+            Input::Column(path) | Input::Reference(path) => Some(path),
+            Input::Ambient(_) => None,
+        }
+    }
+}
+
 impl Path {
     fn read<'a>(&self, row: &'a [Value]) -> &'a Value {
         self.fields.iter().fold(&row[self.column], |value, field| match value {
@@ -308,10 +337,7 @@ impl Path {
 
 impl Formula {
     fn can_read(&self, row: &[Value]) -> bool {
-        !self
-            .inputs
-            .iter()
-            .any(|input| matches!(input, Input::Column(path) if row[path.column].is_unknown()))
+        !self.inputs.iter().filter_map(Input::path).any(|path| row[path.column].is_unknown())
     }
 
     fn evaluate(&self, batch: &mut Inputs<'_>) -> Result<Vec<Value>, DataFusionError> {
@@ -323,15 +349,24 @@ impl Formula {
             return Ok(texts);
         }
 
+        let _scope = Scope::new();
         let inputs = self.inputs.iter().zip(self.schema.fields());
         let arrays = inputs.map(|(input, field)| batch.array(input, field.data_type())).collect();
-        Ok(from_array(&self.of_inputs(arrays, batch.rows.len())?))
+        Ok(match &self.by_reference {
+            Some(physical) => resolve(&self.of_inputs(physical, arrays, batch.rows.len())?),
+            None => from_array(&self.of_inputs(&self.physical, arrays, batch.rows.len())?),
+        })
     }
 
-    fn of_inputs(&self, inputs: Vec<ArrayRef>, rows: usize) -> Result<ArrayRef, DataFusionError> {
+    fn of_inputs(
+        &self,
+        physical: &Arc<dyn PhysicalExpr>,
+        inputs: Vec<ArrayRef>,
+        rows: usize,
+    ) -> Result<ArrayRef, DataFusionError> {
         let options = RecordBatchOptions::new().with_row_count(Some(rows));
         let batch = RecordBatch::try_new_with_options(self.schema.clone(), inputs, &options)?;
-        self.physical.evaluate(&batch)?.into_array_of_size(rows)
+        physical.evaluate(&batch)?.into_array_of_size(rows)
     }
 }
 

@@ -1,7 +1,8 @@
 //! Computes whole columns. After any failure, the caller must take the rows one by one, which finds the bad ones.
 
 use super::{Formula, Input, Output, Path, Program};
-use crate::row::arrays::to_array;
+use crate::functions::typed::references::{Scope, refer_to};
+use crate::row::arrays::{from_array, to_array};
 use crate::row::batch::Batch;
 use arrow::array::{ArrayRef, AsArray};
 use arrow::compute::cast;
@@ -36,12 +37,14 @@ impl Program {
 
 impl Formula {
     pub fn of_columns(&self, batch: &Batch) -> Option<ArrayRef> {
+        let _scope = Scope::new();
         let columns = self.inputs.iter().map(|input| match input {
             Input::Column(path) => path.column_in(batch),
+            Input::Reference(path) => Some(refer_to(from_array(&path.column_in(batch)?))),
             Input::Ambient(_) => None,
         });
         let columns = columns.collect::<Option<_>>()?;
-        catch(|| Ok(self.of_inputs(columns, batch.rows).ok())).ok()?
+        catch(|| Ok(self.of_inputs(&self.physical, columns, batch.rows).ok())).ok()?
     }
 }
 

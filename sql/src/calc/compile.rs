@@ -4,6 +4,7 @@ use super::{Formula, Input, Output, Path};
 use crate::functions::ambient::Ambient;
 use crate::functions::markers::{END_OF_KEYS, WINDOW_BOUNDS};
 use crate::functions::typed::Typed;
+use crate::functions::typed::references::{self, REFERENCE, is_null};
 use crate::functions::{Functions, operators};
 use crate::problem::{PlanResult, Position, refuse};
 use crate::row::{Value, types};
@@ -21,11 +22,22 @@ pub struct Compiler<'a> {
     find_column: &'a FindColumn<'a>,
     inputs: Vec<Input>,
     fields: Vec<Field>,
+    /// `true` while the parts of an operation are compiled that [walks through](walks_through) them.
+    is_walking: bool,
+    /// `true` once such a part is a collection of the row.
+    walks_collections: bool,
 }
 
 impl<'a> Compiler<'a> {
     pub fn new(functions: &'a Functions, find_column: &'a FindColumn<'a>) -> Self {
-        Compiler { functions, find_column, inputs: Vec::new(), fields: Vec::new() }
+        Compiler {
+            functions,
+            find_column,
+            inputs: Vec::new(),
+            fields: Vec::new(),
+            is_walking: false,
+            walks_collections: false,
+        }
     }
 
     pub fn filter(mut self, expr: &Expr, text: String) -> PlanResult<Formula> {
@@ -64,8 +76,21 @@ impl<'a> Compiler<'a> {
     }
 
     fn into_formula(self, typed: Typed, text: String) -> Formula {
+        let copied =
+            self.inputs.iter().zip(&self.fields).filter_map(|(input, field)| match input {
+                Input::Column(path)
+                    if matches!(field.data_type(), DataType::Utf8 | DataType::Binary) =>
+                {
+                    Some(path.clone())
+                }
+                Input::Reference(path) if self.walks_collections => Some(path.clone()),
+                _ => None,
+            });
+
         Formula {
+            copied: copied.collect(),
             physical: typed.physical,
+            by_reference: typed.reference.map(|reference| reference.physical),
             on_values: typed.on_values,
             inputs: self.inputs,
             schema: Arc::new(Schema::new(self.fields)),
@@ -75,11 +100,21 @@ impl<'a> Compiler<'a> {
     }
 
     pub fn compile(&mut self, expr: &Expr) -> PlanResult<Typed> {
-        let Some((path, data_type)) = self.path(expr) else {
-            return self.operation(expr).map_err(|problem| problem.at(position_of(expr)));
+        let typed = match self.path(expr) {
+            Some((path, nested)) if nested.is_nested() => {
+                references::referred_by(self.input(Input::Reference(path), REFERENCE), nested)?
+            }
+            Some((path, data_type)) => self.input(Input::Column(path), data_type),
+            None => {
+                let outer = std::mem::replace(&mut self.is_walking, walks_through(expr));
+                let typed = self.operation(expr);
+                self.is_walking = outer;
+                typed.map_err(|problem| problem.at(position_of(expr)))?
+            }
         };
 
-        Ok(self.input(Input::Column(path), data_type))
+        self.walks_collections |= self.is_walking && typed.reference.is_some();
+        Ok(typed)
     }
 
     fn input(&mut self, input: Input, data_type: DataType) -> Typed {
@@ -116,7 +151,7 @@ impl<'a> Compiler<'a> {
     }
 
     fn operation(&mut self, expr: &Expr) -> PlanResult<Typed> {
-        use operators::{binary, is, is_in, is_null, negate, not};
+        use operators::{binary, is, is_in, negate, not};
 
         match expr {
             Expr::Literal(value, _) => Ok(Typed::literal(value)),
@@ -194,7 +229,19 @@ impl<'a> Compiler<'a> {
             .iter()
             .map(|(_, result)| &**result)
             .chain([case.else_expr.as_deref().unwrap_or(&null)]);
-        operators::case(conditions, self.all(results)?)
+        references::case(conditions, self.all(results)?)
+    }
+}
+
+/// Returns `false` if the cost of an operation doesn't depend on the size of the collections among its parts.
+fn walks_through(expr: &Expr) -> bool {
+    match expr {
+        Expr::IsNull(_) | Expr::IsNotNull(_) | Expr::Case(Case { expr: None, .. }) => false,
+        Expr::ScalarFunction(call) => {
+            !["item", "field", "cardinality", "coalesce", "ifnull", "if", "row", "array"]
+                .contains(&call.name())
+        }
+        _ => true,
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::{Input, Numbered, Path};
 use crate::functions::ambient::Surroundings;
+use crate::functions::typed::references::refer_to;
 use crate::row::Value;
 use crate::row::arrays::to_array;
 use arrow::array::ArrayRef;
@@ -26,13 +27,13 @@ impl<'a> Inputs<'a> {
 
     /// Returns `true` if all rows know this value.
     pub fn is_known(&self, input: &Input) -> bool {
-        let Input::Column(path) = input else { return true };
+        let Some(path) = input.path() else { return true };
         self.find(path).is_some() || !self.rows.iter().any(|(_, row)| row[path.column].is_unknown())
     }
 
     pub fn values(&self, input: &Input) -> Vec<Value> {
         let value_of = |(number, row): &&Numbered| match input {
-            Input::Column(path) => path.read(row).clone(),
+            Input::Column(path) | Input::Reference(path) => path.read(row).clone(),
             Input::Ambient(ambient) => self.around.value_of(*ambient, *number),
         };
         self.rows.iter().map(value_of).collect()
@@ -46,6 +47,7 @@ impl<'a> Inputs<'a> {
                 self.arrays.push((path.clone(), array.clone()));
                 array
             }),
+            Input::Reference(_) => refer_to(self.values(input)),
             Input::Ambient(_) => to_array(&Vec::from_iter(&self.values(input)), data_type),
         }
     }

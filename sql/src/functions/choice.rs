@@ -1,8 +1,9 @@
 //! Functions that choose one of their arguments.
 
 use super::Functions;
-use super::operators::{binary, case, is_null, not, unify};
+use super::operators::{binary, not, unify};
 use super::typed::Typed;
+use super::typed::references::{case, is_null};
 use crate::problem::PlanResult;
 use crate::row::Value;
 use datafusion_common::ScalarValue;

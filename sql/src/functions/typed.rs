@@ -1,5 +1,7 @@
 //! An expression that DataFusion can evaluate, with the type that Flink would give it.
 
+pub mod references;
+
 use super::on_values::{OnValues, RowFunction, each_row};
 use crate::problem::{PlanResult, refuse};
 use crate::row::arrays::{from_array, to_array};
@@ -28,6 +30,8 @@ pub struct Typed {
     operations: usize,
     /// Computes it without arrays. A constant has none.
     pub on_values: Option<OnValues>,
+    /// Computes [references] to its values, if those are collections of the row or are made of such.
+    pub reference: Option<Box<Typed>>,
 }
 
 impl Typed {
@@ -38,6 +42,7 @@ impl Typed {
             data_type,
             constant: None,
             operations: 0,
+            reference: None,
         }
     }
 
@@ -48,6 +53,7 @@ impl Typed {
             constant: Some(value),
             operations: 0,
             on_values: None,
+            reference: None,
         }
     }
 
@@ -81,7 +87,14 @@ impl Typed {
         if is_constant && let Ok(value) = evaluate_once(&*physical) {
             return Ok(Typed::scalar(value));
         }
-        Ok(Typed { physical, data_type, constant: None, operations, on_values: None })
+        Ok(Typed {
+            physical,
+            data_type,
+            constant: None,
+            operations,
+            on_values: None,
+            reference: None,
+        })
     }
 
     pub fn call(
@@ -95,6 +108,16 @@ impl Typed {
         let field = types::column("result", result.clone()).into();
         let call = ScalarFunctionExpr::new("call", function, parts, field, OPTIONS.clone());
         Typed::node(Arc::new(call), &arguments, result)
+    }
+
+    /// Adds the expression for its references, which replaces it wherever that can.
+    pub fn with_reference(self, reference: Typed) -> Self {
+        Typed { operations: reference.operations, reference: Some(Box::new(reference)), ..self }
+    }
+
+    /// Hides that it is a constant, so that operations on it are left to the rows.
+    pub fn without_constant(self) -> Self {
+        Typed { constant: None, ..self }
     }
 
     /// Calls a function with the arrays of its arguments, and the number of rows.
@@ -118,6 +141,10 @@ impl Typed {
         compute: impl Fn(&[Value]) -> ValueResult + Send + Sync + 'static,
     ) -> PlanResult<Self> {
         let compute: Arc<RowFunction> = Arc::new(compute);
+        if arguments.iter().any(|argument| argument.reference.is_some()) {
+            return references::by_row(arguments, result, compute);
+        }
+
         let parts = arguments.iter().map(|argument| {
             argument.value().map(OnValues::Constant).or_else(|| argument.on_values.clone())
         });
@@ -191,6 +218,9 @@ impl Typed {
             );
         }
 
+        if let Some(reference) = self.reference.as_deref().filter(|_| to.is_nested()) {
+            return references::cast_collection(reference.clone(), from, to.clone());
+        }
         if from == types::TIMESTAMP && *to == types::FINE_TIMESTAMP {
             return Typed::by_batch(vec![self], to.clone(), to_micros);
         }
