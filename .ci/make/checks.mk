@@ -64,6 +64,7 @@ SQL_PYTHON = "$$(.ci/tool python sql-tests duckdb 'confluent-kafka~=2.16.0' 'ope
 RELEASED_PYTHON = "$$(.ci/tool python released-tests duckdb 'confluent-kafka~=2.16.0' 'openapi-python-client~=0.26.0' 'schemathesis~=4.3.0')/python"
 OUTSIDE = '$(or $($1),$(error name a copy of $2 outside this checkout: $1=path))'
 SQL_CORPORA = $(call OUTSIDE,CORPORA,the repositories in integration-tests/sql/corpora.py)
+TPCH = "$$(.ci/tool python tpch duckdb 'tpchgen-cli~=2.0')/python" -B integration-tests/sql/tpch.py $(SQL_CORPORA)
 
 sql-programs: setup-test
 	cargo build $(ALL) --exclude engine-docs --bins --example long_haul --example own_functions --example nexmark --example bottlenecks --example key_sizes --example large_key --example recipes --example auctions
@@ -97,7 +98,8 @@ sql-scripts: sql-programs ## Check the public scripts in CORPORA=path, and print
 	$(SQL_TESTS) python3 integration-tests/sql/public_scripts.py $(SQL_CORPORA)
 
 sql-runs: sql-programs ## Run the cookbook's recipes in CORPORA=path, and compare TPC-H with DuckDB
-	$(SQL_TESTS) "$$(.ci/tool python tpch duckdb 'tpchgen-cli~=2.0')/python" integration-tests/sql/public_runs.py $(SQL_CORPORA)
+	$(SQL_TESTS) python3 integration-tests/sql/public_runs.py $(SQL_CORPORA)
+	$(SQL_TESTS) $(TPCH)
 
 s3: setup-test ## Test checkpoints against a local S3 server (moto, installed into the cache)
 	@TEST=s3:: $(LOOP) test

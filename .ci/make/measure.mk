@@ -22,6 +22,10 @@ bench-limits: setup ## Run the tests of pace and load one at a time, and fail if
 bench-flink: setup-test ## Compare with Apache Flink on this machine, and print the rows of the table in docs/benchmarks.md
 	@.ci/bench/flink
 
+bench-tpch: setup-test ## Compare the CPU time of TPC-H in CORPORA=path with Flink's streaming mode; OPTIONS=--help lists the choices
+	cargo build --release --package tidegate-sql --package tidegate --features tidegate/jemalloc --bin tidegate-sql
+	TIDEGATE_PROGRAMS=$(CARGO_TARGET_DIR)/release $(TPCH) --speed $(OPTIONS)
+
 bench-sql: setup-test ## Compare the CPU time of the queries in NEXMARK=path with Flink's SQL; OPTIONS=--help lists the choices
 	cargo build --release --package tidegate-sql --package tidegate --package benchmarks --features tidegate/jemalloc --bin tidegate-sql --example own_functions --example nexmark
 	TIDEGATE_PROGRAMS=$(CARGO_TARGET_DIR)/release python3 -B integration-tests/sql/nexmark.py $(call OUTSIDE,NEXMARK,nexmark/nexmark) --speed $(OPTIONS)

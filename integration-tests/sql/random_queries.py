@@ -5,6 +5,7 @@ edit fills one of them anew.
 """
 
 import random
+import re
 from dataclasses import dataclass, replace
 
 VALUES = ("v", "w", "v * w", "w * v", "v + 1", "COALESCE(w, 7)", "CASE WHEN w > 4 THEN v ELSE 0 END")
@@ -13,6 +14,22 @@ AGGREGATES = ("0", "0", "count(*)", "sum(v)", "sum(w)", "sum(v * w)", "max(v)", 
 HAVING = ("TRUE", "TRUE", "count(*) > 2", "sum(v) % 2 = 0", "max(w) >= 0")
 ARRAYS = ("ARRAY[v, w]", "CASE WHEN v > 5 THEN ARRAY[w, v, v] WHEN v > 2 THEN ARRAY[v] END")
 JOINED = ("0", "l.v", "l.w", "r.v", "r.w", "l.v + r.w")
+
+# In these, `l.` is the outer query, `r.` the subquery, and `@` its FROM.
+WITH_SUBQUERY = (
+    "l.v IN (SELECT r.w FROM @)",
+    "l.v NOT IN (SELECT r.w FROM @ WHERE r.g = l.g)",
+    "EXISTS (SELECT 1 FROM @ WHERE r.k = l.g)",
+    "NOT EXISTS (SELECT 1 FROM @ WHERE r.k = l.g)",
+    "EXISTS (SELECT 1 FROM @ WHERE r.g = l.g AND r.v > l.v)",
+    "NOT EXISTS (SELECT 1 FROM @ WHERE r.g = l.g AND r.v > l.v)",
+    "l.v >= ALL (SELECT r.v FROM @ WHERE r.g = l.g)",
+    "l.v > (SELECT count(*) FROM @ WHERE r.g = l.w)",
+    "l.v <= (SELECT max(r.w) FROM @)",
+    "l.v <= (SELECT r.v FROM @ WHERE r.k = l.g)",
+)
+SET_OPERATIONS = ("INTERSECT", "INTERSECT ALL", "EXCEPT", "EXCEPT ALL")
+GROUPING_SETS = ("ROLLUP (x, y)", "CUBE (x, y)", "GROUPING SETS ((x), (y))")
 
 
 @dataclass(frozen=True)
@@ -68,7 +85,8 @@ class Generator:
         if depth == 0:
             return self.table()
         kinds = [self.computed, self.groups, self.groups, self.join, self.join, self.ranks, self.first_rows, self.union]
-        return self.dice.choice([*kinds, self.unnest])(depth)
+        kinds += [self.unnest, self.filtered, self.filtered, self.set_operation, self.grouping_sets]
+        return self.dice.choice(kinds)(depth)
 
     def table(self) -> str:
         name = self.dice.choice("auudd")
@@ -118,6 +136,26 @@ class Generator:
         rows = self.subquery(depth)
         elements = f"UNNEST({self.hole(ARRAYS)}) WITH ORDINALITY AS e{self.aliases} (x, n)"
         return f"SELECT k * 4 + n AS k, g, x AS v, w FROM {rows} CROSS JOIN {elements}"
+
+    def filtered(self, depth: int) -> str:
+        outer, inner = self.subquery(depth), self.subquery(depth)
+        names = {"l.": outer.split()[-1] + ".", "r.": inner.split()[-1] + "."}
+
+        # The subquery has holes of its own, so only the words around it can be one.
+        before, _, after = re.sub(r"\b[lr]\.", lambda found: names[found[0]], self.dice.choice(WITH_SUBQUERY)).partition("@")
+        negation = self.hole(("", "NOT"))
+        return f"SELECT k, g, {self.hole(VALUES)} AS v, w FROM {outer} WHERE {negation} ({before}{inner}{after})"
+
+    def set_operation(self, depth: int) -> str:
+        first, second = self.subquery(depth), self.subquery(depth)
+        rows = f"SELECT g % 3 AS x, v % 2 AS y FROM {first} {self.hole(SET_OPERATIONS)} SELECT g % 3, w % 2 FROM {second}"
+        key = "COALESCE(x, 3) * 3 + COALESCE(y, 2)"
+        return f"SELECT {key} AS k, x AS g, count(*) AS v, y AS w FROM ({rows}) o{self.aliases} GROUP BY x, y"
+
+    def grouping_sets(self, depth: int) -> str:
+        rows = f"(SELECT g % 3 AS x, v % 2 AS y, v, w FROM {self.subquery(depth)}) r{self.aliases}"
+        key = "(COALESCE(x, 3) * 3 + COALESCE(y, 2)) * 4 + GROUPING(x, y)"
+        return f"SELECT {key} AS k, x AS g, {self.hole(AGGREGATES)} % 1000 AS v, count(*) AS w FROM {rows} GROUP BY {self.hole(GROUPING_SETS)}"
 
     def union(self, depth: int) -> str:
         even, odd = self.subquery(depth), self.subquery(depth)

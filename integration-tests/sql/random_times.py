@@ -86,7 +86,7 @@ class Chain:
         self.theirs: list[str] = []
 
         steps: list[Callable[[], None]] = [self.frame, self.frame, self.lag, self.window, self.unnest]
-        steps += [self.temporal_join, self.interval_join, self.changes, self.changes]
+        steps += [self.temporal_join, self.interval_join, self.changes, self.changes, self.exists]
         for _ in range(dice.randint(1, 3)):
             dice.choice(steps)()
         self.query = f"SELECT k, v FROM {self.last}" + dice.choice(["", " ORDER BY t"])
@@ -129,6 +129,11 @@ class Chain:
         kind = self.dice.choice(["JOIN", "LEFT JOIN"])
         self.add(f"SELECT l.k, COALESCE(r.v, l.v) AS v, l.t FROM {self.last} l {kind} e r ON l.v = r.v AND {is_near}")
         self.window()
+
+    def exists(self) -> None:
+        is_near = "r.t BETWEEN l.t - INTERVAL '7' MINUTE AND l.t + INTERVAL '3' MINUTE"
+        negation = self.dice.choice(["", "NOT"])
+        self.add(f"SELECT k, v, t FROM {self.last} l WHERE {negation} EXISTS (SELECT 1 FROM e r WHERE l.v = r.v AND {is_near})")
 
     def unnest(self) -> None:
         self.add(f"SELECT k, x AS v, t FROM {self.last} CROSS JOIN UNNEST(ARRAY[v, k, 3]) AS u (x)")

@@ -12,7 +12,8 @@ import unittest
 from collections import Counter
 from dataclasses import dataclass
 
-from engines import ROOT, SQL, applied, counted, files, folder, run_through_kill, saved, wait_until
+from engines import ROOT, SQL, applied, attempt, counted, files, folder, run_through_kill, saved, wait_until
+from random_clauses import Files, for_duckdb, random_select
 from random_queries import Hole, Query, random_query
 from random_tables import COLUMNS, FIRST_MARK, Broker, Row, Sources, Table, Target, read_all
 from random_times import Chain, Input
@@ -30,6 +31,13 @@ FIRST_QUERIES = [
         (Hole(("0", "COALESCE(r.w, 77)"), "0", judges_once=False),),
     ),
 ]
+
+BATCH = "SET 'execution.runtime-mode' = 'batch';"
+# The manual must list each reason for which a random SELECT is refused, in these words.
+LISTED_REASONS = ("can only compare its columns with those of the outer query by =",)
+# These only stop it from running as a stream.
+REASONS_ON_STREAMS = ("OVER can't take rows that change",)
+MAX_REFUSED_SHARE = 0.05
 
 # The target of the copy has a row with this key from the start, and its topic begins with the row's deletion.
 OLD_KEY = 77
@@ -207,6 +215,45 @@ def faults_in_event_time(seed: int) -> list[str]:
     return faults
 
 
+def faults_of_clauses(seed: int, counts: Counter[str]) -> list[str]:
+    """Runs each query in batch mode, and as a stream if it can be one."""
+    dice = random.Random(seed)
+    rows = Files(dice)
+    oracle = rows.oracle()
+    queries = [random_select(dice) for _ in range(QUERIES_OF_A_ROUND)]
+    counts["queries"] += len(queries)
+
+    faults = []
+    for mode, reasons in [(BATCH, LISTED_REASONS), ("", REASONS_ON_STREAMS)]:
+        outputs = {query: folder() for query in queries}
+        inserts = {
+            query: f"CREATE TABLE q{number} (x BIGINT, y BIGINT, z BIGINT) {files(output, 'debezium-json')} INSERT INTO q{number} {query};"
+            for number, (query, output) in enumerate(outputs.items())
+        }
+
+        refusals = refusals_of(mode + rows.declarations(), inserts)
+        faults += [f"{query}\n  {why}" for query, why in refusals.items() if not any(reason in why for reason in reasons)]
+        counts["refused" if mode else "only in batch mode"] += len(refusals)
+        queries = [query for query in outputs if query not in refusals]
+
+        run_through_kill(mode + rows.declarations() + "\n".join(inserts[query] for query in queries), 25, after=2)
+        for query in queries:
+            expected, found = counted(oracle.execute(for_duckdb(query)).fetchall()), applied(outputs[query])
+            if found != expected:
+                faults.append(f"{mode}{query}\n  lacks {expected - found}\n  and adds {found - expected}")
+    return faults
+
+
+def refusals_of(declarations: str, inserts: dict[str, str]) -> dict[str, str]:
+    """Returns the error of each refused query. Each has a line of its own."""
+    checked = attempt(declarations + "\n".join(inserts.values()), "--check")
+    errors = re.findall(r"error: .*?line (\d+), column \d+: (.*)", checked.stderr)
+    assert errors or checked.returncode == 0, checked.stderr
+
+    first_line = declarations.count("\n") + 1
+    return {list(inserts)[int(line) - first_line]: why for line, why in errors}
+
+
 def seeds() -> range:
     first = int(os.environ.get("SEED") or 1)
     rounds = -(-int(os.environ.get("QUERIES") or QUERIES_OF_A_ROUND) // QUERIES_OF_A_ROUND)
@@ -233,3 +280,18 @@ class Chaos(unittest.TestCase):
                 faults = faults_in_event_time(seed)
                 self.assertFalse(faults, "\n" + "\n".join(faults))
         print(f"{len(seeds()) * CHAINS_OF_A_ROUND:,} queries in event time")
+
+    def test_clauses_equal_duckdb_in_one_select(self) -> None:
+        counts: Counter[str] = Counter()
+        pages = " ".join(page.read_text() for page in (ROOT / "docs/sql").glob("*.md"))
+        manual = " ".join(pages.replace("`", "").split())
+        self.assertEqual([reason for reason in LISTED_REASONS + REASONS_ON_STREAMS if reason not in manual], [])
+
+        for seed in seeds():
+            with self.subTest(f"make chaos-sql QUERIES={QUERIES_OF_A_ROUND} SEED={seed}"):
+                faults = faults_of_clauses(seed, counts)
+                self.assertFalse(faults, "\n" + "\n".join(faults))
+
+        print("with several clauses: " + ", ".join(f"{count:,} {what}" for what, count in counts.items()))
+        # A single round is too small for a share.
+        self.assertLessEqual(counts["refused"], max(3, MAX_REFUSED_SHARE * counts["queries"]))

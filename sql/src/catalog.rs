@@ -8,10 +8,12 @@ mod definition;
 mod entries;
 mod messages;
 mod names;
+mod subqueries;
 mod unnest;
 
 pub use definition::time_column;
 pub use entries::Named;
+pub use subqueries::is_subquery;
 
 use crate::functions::Functions;
 use crate::options::Setting;
@@ -22,7 +24,7 @@ use crate::row::zones;
 use crate::tables::{Listed, Table, inference};
 use arrow::datatypes::{DataType, Schema, SchemaRef};
 use datafusion_common::config::ConfigOptions;
-use datafusion_common::tree_node::TreeNode;
+use datafusion_common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion_common::{Column, DataFusionError, TableReference};
 use datafusion_expr::planner::{ContextProvider, ExprPlanner, RelationPlanner};
 use datafusion_expr::{
@@ -211,7 +213,8 @@ impl Catalog {
     }
 
     fn resolve(&self, query: Box<Query>) -> PlanResult<LogicalPlan> {
-        Ok(SqlToRel::new(self).sql_statement_to_plan(ast::Statement::Query(query))?)
+        let plan = SqlToRel::new(self).sql_statement_to_plan(ast::Statement::Query(query))?;
+        Ok(subqueries::with_own_columns(plan)?)
     }
 
     /// Adds a file or a topic as a table, with the columns that its first records have.
@@ -230,13 +233,19 @@ impl Catalog {
 
 pub fn tables_in(query: &LogicalPlan) -> Vec<Arc<Table>> {
     let mut tables = Vec::new();
-    _ = query.exists(|node| {
+    _ = query.apply_with_subqueries(|node| {
         if let LogicalPlan::TableScan(scan) = node {
             tables.push(CatalogTable::of(scan).table.clone());
         }
-        Ok(false)
+        Ok(TreeNodeRecursion::Continue)
     });
     tables
+}
+
+pub fn has_subqueries(query: &LogicalPlan) -> bool {
+    let is_found =
+        |node: &LogicalPlan| matches!(node, LogicalPlan::Projection(node) if is_subquery(node));
+    query.exists(|node| Ok(is_found(node))).unwrap_or(false)
 }
 
 pub fn outdated(view: &str, changed: &str) -> Problem {

@@ -3,6 +3,7 @@
 mod command;
 mod dialect;
 mod expressions;
+mod grouping;
 mod hints;
 pub mod json;
 mod like;
@@ -10,6 +11,7 @@ mod name_filter;
 mod named_windows;
 mod nodes;
 pub mod rewrite;
+mod subqueries;
 mod table;
 mod tuples;
 mod types;

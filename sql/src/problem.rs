@@ -77,6 +77,10 @@ impl Problem {
         self
     }
 
+    pub fn near_instead(self, word: &str) -> Self {
+        Problem { word: Some(word.to_owned()), ..self }
+    }
+
     pub fn near(mut self, word: &str) -> Self {
         self.word.get_or_insert_with(|| word.to_owned());
         self

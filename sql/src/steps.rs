@@ -7,10 +7,13 @@ mod aggregate;
 mod bounds;
 mod clauses;
 mod columns;
+mod correlation;
 mod edits;
 mod flow;
 mod forgetting;
 mod frames;
+mod group_by;
+mod grouping_sets;
 mod join;
 mod join_keys;
 mod names;
@@ -20,6 +23,8 @@ mod over;
 mod reader;
 mod rising;
 mod scan;
+mod sets;
+mod subquery;
 mod temporal;
 mod top;
 mod union;
@@ -29,7 +34,7 @@ mod window;
 pub use clauses::{interval, with_plain_windows};
 pub use output::{Insertion, Wish};
 
-use crate::catalog::{Catalog, CatalogTable};
+use crate::catalog::{Catalog, CatalogTable, is_subquery};
 use crate::operators::stateful::Timing;
 use crate::problem::{PlanResult, refuse};
 use crate::row::Row;
@@ -129,6 +134,12 @@ impl Relation {
         }
     }
 
+    /// Moves it out, for a step that will take its place.
+    fn take(&mut self) -> Relation {
+        let nothing = Step::Union(Vec::new(), Vec::new());
+        std::mem::replace(self, Relation::new(String::new(), nothing, &[], Traits::default()))
+    }
+
     /// Rewrites an expression over the results of `plan` into one over the columns of the step.
     fn bind(&self, expr: &Expr, plan: &LogicalPlan) -> PlanResult<Expr> {
         resolve(expr, plan.schema(), &self.outputs)
@@ -155,6 +166,8 @@ pub struct Planner<'a> {
     uids: HashMap<String, usize>,
     /// The input ends, and nobody wants the answers before that. So steps emit only then, and no row changes.
     is_final: bool,
+    /// The query may compute a sum twice and compare the results, so they must not depend on the order of rows.
+    has_subqueries: bool,
     join_plan: JoinPlan,
     edition: Edition,
     /// The plan differs from the one as written.
@@ -180,6 +193,7 @@ impl<'a> Planner<'a> {
             scope: Vec::new(),
             uids: HashMap::new(),
             is_final: false,
+            has_subqueries: false,
             join_plan: settings.join_plan.unwrap_or(usual),
             edition,
             has_found_keys: false,
@@ -222,16 +236,17 @@ impl<'a> Planner<'a> {
             LogicalPlan::SubqueryAlias(node) => {
                 let columns: Vec<_> =
                     node.input.schema().columns().into_iter().map(Expr::from).collect();
-                self.scope.push(node.alias.table().to_owned());
-                let relation = self.lower(&node.input, below(&columns)?);
-                self.scope.pop();
-                return relation;
+                let conditions = below(&columns)?;
+                return self.within(node.alias.table(), |this| this.lower(&node.input, conditions));
             }
             LogicalPlan::Projection(node) if window::is_window_table(node) => {
                 return self.window_table(node, &conditions);
             }
             LogicalPlan::Projection(node) if unnest::is_unnest(node) => {
                 return self.unnest(node, conditions);
+            }
+            LogicalPlan::Projection(node) if is_subquery(node) => {
+                return self.subquery(node, conditions);
             }
             LogicalPlan::Projection(node) => {
                 let input = self.lower(&node.input, below(&node.expr)?)?;
@@ -240,6 +255,9 @@ impl<'a> Planner<'a> {
             LogicalPlan::TableScan(node) => self.scan(CatalogTable::of(node))?,
             LogicalPlan::Values(node) => self.values(&node.values)?,
             LogicalPlan::EmptyRelation(_) => self.values(&[Vec::new()])?,
+            LogicalPlan::Union(node) if let Some(operation) = sets::operation_of(node) => {
+                self.set_operation(node, operation)?
+            }
             LogicalPlan::Union(node) => self.union(node)?,
             LogicalPlan::Aggregate(node) => self.group_by(node)?,
             LogicalPlan::Distinct(Distinct::All(input)) => self.distinct(input)?,
@@ -255,6 +273,14 @@ impl<'a> Planner<'a> {
         assert_eq!(relation.outputs.len(), plan.schema().fields().len(), "the number of columns");
         relation.filters.extend(relation.bind_all(&conditions, plan)?);
         Ok(relation)
+    }
+
+    /// Plans steps whose uids contain a further name.
+    fn within<T>(&mut self, name: &str, plan: impl FnOnce(&mut Self) -> T) -> T {
+        self.scope.push(name.to_owned());
+        let planned = plan(self);
+        self.scope.pop();
+        planned
     }
 
     /// Returns the uid of a new step. It has only names from the user's text, so that an edited query finds its state.

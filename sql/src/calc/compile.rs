@@ -2,7 +2,7 @@
 
 use super::{Formula, Input, Output, Path};
 use crate::functions::ambient::Ambient;
-use crate::functions::markers::{END_OF_KEYS, WINDOW_BOUNDS};
+use crate::functions::markers::{END_OF_KEYS, SUBQUERY, WINDOW_BOUNDS};
 use crate::functions::typed::Typed;
 use crate::functions::typed::references::{self, REFERENCE, is_null};
 use crate::functions::{Functions, operators};
@@ -180,6 +180,9 @@ impl<'a> Compiler<'a> {
             }
             Expr::ScalarFunction(call) if call.name() == END_OF_KEYS => {
                 refuse!(near: "GROUP", "a selected column is not in GROUP BY; add it there, or use an aggregate")
+            }
+            Expr::ScalarFunction(call) if call.name() == SUBQUERY => {
+                refuse!(near: "SELECT", "a subquery can't be used here; put it into the SELECT of a view")
             }
             Expr::ScalarFunction(call) if WINDOW_BOUNDS.contains(&call.name()) => {
                 refuse!(

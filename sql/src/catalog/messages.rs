@@ -4,8 +4,22 @@ use crate::problem::{Position, Problem};
 use datafusion_common::{Column, DataFusionError, SchemaError};
 
 /// Words in a message of the planner, the word of the query that it is about, and what we say instead.
-const TRANSLATIONS: [(&str, &str, &str); 14] = [
-    ("number of columns", "UNION", "the queries of a UNION have different numbers of columns"),
+const TRANSLATIONS: [(&str, &str, &str); 16] = [
+    (
+        "number of columns",
+        "UNION",
+        "the queries of a UNION, INTERSECT or EXCEPT have different numbers of columns",
+    ),
+    (
+        "Too many columns",
+        "SELECT",
+        "a subquery that stands for a value has one column; write a subquery for each, or a JOIN",
+    ),
+    (
+        "OuterReferenceColumn",
+        "SELECT",
+        "a subquery can't use a field of an outer ROW; select that field as a column first",
+    ),
     ("non-boolean predicate", "WHERE", "expected a condition; compare the value with something"),
     ("not allowed in the WHERE", "WHERE", "WHERE can't contain an aggregate; use HAVING"),
     ("HAVING clause references", "HAVING", "HAVING needs a GROUP BY or an aggregate; use WHERE"),
@@ -16,7 +30,11 @@ const TRANSLATIONS: [(&str, &str, &str); 14] = [
         "after SELECT DISTINCT, ORDER BY can use only the selected columns",
     ),
     ("with no tables", "*", "SELECT * needs a FROM"),
-    ("Invalid qualifier", "*", "the table before .* is not in FROM"),
+    (
+        "Invalid qualifier",
+        "*",
+        "the table before .* is not in FROM; for a ROW, name each field, as in r.a, r.b",
+    ),
     (
         "column with position",
         "GROUP",

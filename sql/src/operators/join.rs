@@ -8,7 +8,7 @@ use super::join_order::{JoinOrder, Rows, count_while, number_of, replace, take};
 use super::lifetimes::{Lifetimes, Rule};
 use super::outliving::{after_joins, margin};
 use super::paged_rows::{Input, RowPages, find};
-use super::pairing::{Pairing, Side};
+use super::pairing::{Pairing, Side, change_of_mark, with_mark};
 use super::slots::{Slots, cluster_of};
 use super::stateful::{Arrived, CONTENT, Content, Context, Logic, ROWS_AT_ONCE, Timed, Timing};
 use crate::calc::Numbered;
@@ -105,6 +105,8 @@ pub struct Overflow {
     matching: Matching<Stored, Row>,
     /// The new version of that change has taken the place of the old one already.
     is_stored: bool,
+    /// In a join that marks its left rows, the result of the old version of that change.
+    old_result: Option<Row>,
 }
 
 impl Join {
@@ -210,6 +212,12 @@ impl Join {
         bounds.partners(side, now, |end| count_while(others, |time| time <= end))
     }
 
+    /// Returns the result of a row in a join that marks the left ones.
+    fn marked(&self, side: Side, stored: &Stored) -> Option<Row> {
+        let alone = self.pairing.alone(side, self.slots[side].load(&stored.row))?;
+        Some(with_mark(alone, stored.partners > 0))
+    }
+
     /// Stores a new version that has met its partners.
     #[inline]
     fn finish(
@@ -279,7 +287,11 @@ impl Pairs for Results<'_> {
 
     fn keep_matches(&self, pairs: &mut Vec<Numbered>, are_new: bool) -> Result {
         // A pair on which the condition fails has been reported when it was new.
-        self.join.pairing.check(pairs, are_new.then_some(&self.context.rejects))
+        self.join.pairing.check(pairs, are_new.then_some(&self.context.rejects))?;
+        if self.join.pairing.marks {
+            pairs.iter_mut().for_each(|(_, pair)| *pair = Row::default());
+        }
+        Ok(())
     }
 
     fn is_same(one: &Row, other: &Row) -> bool {
@@ -346,6 +358,8 @@ impl Logic for Join {
         let new = new.filter(|_| !would_count_twice);
 
         if partners.end > 1 || !self.pairing.is_plain() {
+            let marked_row = old.as_ref().filter(|_| self.pairing.marks);
+            overflow.old_result = marked_row.and_then(|old| self.marked(side, old));
             overflow.matching.begin(&Results { join: self, context }, side, (old, new), partners);
             return self.proceed(key, entry, overflow, context);
         }
@@ -397,15 +411,23 @@ impl Logic for Join {
         overflow: &mut Overflow,
         context: &mut Context,
     ) -> Result {
-        let Overflow { pages, matching, .. } = overflow;
+        let Overflow { pages, matching, old_result, .. } = overflow;
         let side = matching.side;
         let mut others = self.rows(side.other(), key, entry, pages, context.timing)?;
         for (before, after) in matching.advance(&Results { join: self, context }, &mut others)? {
-            context.emit(RowChange::new(before, after));
+            if !self.pairing.marks {
+                context.emit(RowChange::new(before, after));
+            } else if side == Side::Right {
+                context.emit(change_of_mark(before, after));
+            }
         }
 
         context.is_unfinished = !matching.is_finished();
         let new = matching.take_new();
+        if self.pairing.marks && matching.is_finished() && context.emits_at_once() {
+            let new_result = new.as_ref().and_then(|new| self.marked(side, new));
+            context.emit(RowChange::new(old_result.take(), new_result));
+        }
         self.finish(key, entry, overflow, (side, new), context)
     }
 
@@ -427,7 +449,13 @@ impl Logic for Join {
                     self.due(side, row.time, context).is_some_and(|due| due <= context.reached)
                 };
                 let Some(over) = rows.pop_front_if(is_over)? else { break };
-                if !context.emits_at_once() && over.partners == 0 {
+                if context.emits_at_once() {
+                    continue;
+                }
+
+                if self.pairing.marks {
+                    context.emit(RowChange::new(None, self.marked(side, &over)));
+                } else if over.partners == 0 {
                     let alone = Results { join: self, context }.alone(side, &over);
                     context.emit(RowChange::new(None, alone));
                 }

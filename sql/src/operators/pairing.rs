@@ -16,6 +16,8 @@ pub struct Pairing {
     pub nullable_keys: usize,
     pub widths: [usize; 2],
     pub is_outer: [bool; 2],
+    /// The results are the left rows, each once and followed by whether it has a partner. The left side is an outer one.
+    pub marks: bool,
     /// The condition of an outer join, which must know whether a row has found a partner.
     pub condition: Arc<Program>,
 }
@@ -52,6 +54,9 @@ impl Pairing {
     /// Returns the result of a row without a partner, if it has one.
     pub fn alone(&self, side: Side, own: impl Iterator<Item = Value>) -> Option<Row> {
         self.is_outer[side].then(|| {
+            if self.marks {
+                return own.chain([Value::from(false)]).collect();
+            }
             self.pair(side, own, std::iter::repeat_n(Value::Null, self.widths[side.other()]))
         })
     }
@@ -97,5 +102,23 @@ impl Pairing {
             return Ok(self.alone(Side::Left, left.iter().cloned()).into_iter().collect());
         }
         Ok(pairs.into_iter().map(|(_, pair)| pair).collect())
+    }
+}
+
+/// Sets the last column of a result of a join that [marks](Pairing::marks).
+pub fn with_mark(mut row: Row, has_partner: bool) -> Row {
+    if let Some(mark) = row.last_mut() {
+        *mark = Value::from(has_partner);
+    }
+    row
+}
+
+/// Returns what a change of a left row's results means for its mark. Pairs are empty rows, unlike the result without any.
+pub fn change_of_mark(before: Option<Row>, after: Option<Row>) -> RowChange {
+    let [before, after] = [before, after].map(|result| result.filter(|row| !row.is_empty()));
+    match (before, after) {
+        (Some(alone), None) => RowChange::new(Some(alone.clone()), Some(with_mark(alone, true))),
+        (None, Some(alone)) => RowChange::new(Some(with_mark(alone.clone(), true)), Some(alone)),
+        _ => RowChange::new(None, None),
     }
 }

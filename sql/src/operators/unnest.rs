@@ -24,6 +24,8 @@ pub struct Elements {
     pub is_multiset: bool,
     /// An empty collection gives one row of `NULL`s.
     pub is_outer: bool,
+    /// The collection is a number, and stands for so many copies of itself.
+    pub is_count: bool,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -51,7 +53,21 @@ impl Elements {
         Some(columns.chain([number]).chain(row[1..].iter().cloned()).collect())
     }
 
+    /// Returns the number of first rows that both versions of a change have in common, if a count tells that.
+    fn count_unchanged(self, change: &RowChange) -> i64 {
+        match (&change.before, &change.after) {
+            (Some(old), Some(new)) if self.is_count && old[0] != new[0] && old[1..] == new[1..] => {
+                old[0].int().min(new[0].int()).max(0)
+            }
+            _ => 0,
+        }
+    }
+
     fn next_element<'a>(self, collection: &'a Value, cursor: &mut Cursor) -> Option<&'a Value> {
+        if self.is_count {
+            return (cursor.rows < collection.int()).then_some(collection);
+        }
+
         loop {
             let item = collection.items().get(cursor.item)?;
             let (element, count) = match item.items() {
@@ -89,6 +105,11 @@ impl Operator<RowChange> for Unnest {
             }
 
             let [old, new] = &mut self.cursors;
+            if old.rows == 0 && new.rows == 0 {
+                old.rows = self.shape.count_unchanged(change);
+                new.rows = old.rows;
+            }
+
             let before = change.before.as_ref().and_then(|row| self.shape.next_row(row, old));
             let after = change.after.as_ref().and_then(|row| self.shape.next_row(row, new));
             if before.is_some() || after.is_some() {

@@ -49,18 +49,6 @@ fn check(node: &Expr) -> PlanResult {
     use BinaryOperator::*;
 
     match node {
-        Expr::Subquery(_)
-        | Expr::InSubquery { .. }
-        | Expr::Exists { .. }
-        | Expr::AnyOp { .. }
-        | Expr::AllOp { .. } => {
-            refuse!("a subquery in an expression is not supported; put it into FROM, and JOIN it")
-        }
-        Expr::GroupingSets(_) | Expr::Cube(_) | Expr::Rollup(_) => {
-            refuse!(
-                "GROUPING SETS, CUBE and ROLLUP are not supported; write a GROUP BY for each set, with UNION ALL between them"
-            )
-        }
         Expr::AtTimeZone { .. } => {
             refuse!("AT TIME ZONE is not supported; use CONVERT_TZ, or SET 'table.local-time-zone'")
         }
@@ -336,7 +324,9 @@ fn check_call(name: &str, function: &Function, known: &[String]) -> PlanResult {
     let list = match &function.args {
         FunctionArguments::List(list) => list,
         FunctionArguments::None => return Ok(()),
-        FunctionArguments::Subquery(query) => return check(&Expr::Subquery(query.clone())),
+        FunctionArguments::Subquery(_) => {
+            refuse!("a subquery as an argument of {shown} needs its own parentheses")
+        }
     };
     if Aggregate::named(name).is_none()
         && (function.filter.is_some() || list.duplicate_treatment.is_some())

@@ -1,14 +1,15 @@
 //! Prepares a query for DataFusion's planner, which lacks some of Flink's forms and silently ignores others.
 
 use super::nodes::{alias, arguments_of, call, name_of, values_of};
-use super::{Hint, MAX_PARTS, Path, expressions, position, too_many_tables, unnest, windows};
-use crate::functions::markers::{AS_OF, END_OF_KEYS};
+use super::{Hint, MAX_PARTS, Path, position, too_many_tables};
+use super::{expressions, grouping, subqueries, unnest, windows};
+use crate::functions::markers::AS_OF;
 use crate::options::Setting;
 use crate::problem::{PlanResult, Problem, refuse};
 use datafusion_sql::sqlparser::ast::{
     BinaryOperator, Distinct, Expr, GroupByExpr, Ident, Join, JoinConstraint, JoinOperator,
-    LimitClause, ObjectName, Query, Select, SelectItem, SetExpr, SetOperator, Spanned, TableAlias,
-    TableFactor, TableVersion, VisitMut, VisitorMut, visit_expressions_mut,
+    LimitClause, ObjectName, Query, Select, SelectItem, Spanned, TableAlias, TableFactor,
+    TableVersion, VisitMut, VisitorMut, visit_expressions_mut,
 };
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
@@ -28,6 +29,8 @@ pub struct Rewrite {
     /// The queries that are being visited, the innermost last.
     levels: Vec<Level>,
     unnamed_subqueries: usize,
+    /// The size of the query that has been left last.
+    last_size: usize,
     /// The files that queries name instead of a table.
     pub files: Vec<Ident>,
     /// The hints of the statement that no table has taken yet.
@@ -64,7 +67,7 @@ impl Rewrite {
         if query.with.as_ref().is_some_and(|with| with.recursive) {
             refuse!(near: "RECURSIVE", "RECURSIVE is not supported; write one JOIN for each level");
         }
-        check_body(&query.body)?;
+        subqueries::mark_set_operations(&mut query.body)?;
 
         if let Some(fetch) = query
             .fetch
@@ -113,6 +116,7 @@ impl Rewrite {
             return Err(too_many_tables());
         }
 
+        self.last_size = size;
         match self.level().names.pop() {
             Some(name) => {
                 _ = self
@@ -122,6 +126,30 @@ impl Rewrite {
                     .or_insert(size)
             }
             None => self.level().size += size,
+        }
+        Ok(())
+    }
+
+    /// Rewrites a node whose parts have been rewritten.
+    fn expression(&mut self, node: &mut Expr) -> PlanResult {
+        if matches!(node, Expr::InSubquery { .. } | Expr::AnyOp { .. } | Expr::AllOp { .. }) {
+            // Such a subquery may run a second time, to find its `NULL`s.
+            self.level().size += self.last_size;
+        }
+
+        let marker = match &*node {
+            Expr::Function(function)
+                if let name = name_of(function)
+                    && grouping::FUNCTIONS.contains(&&*name)
+                    && !self.functions.contains(&name) =>
+            {
+                grouping::marker(function).map(Some)
+            }
+            other => subqueries::marked(other),
+        };
+        match marker.map_err(|problem| problem.at(position(node.span())))? {
+            Some(marker) => *node = marker,
+            None => expressions::rewrite(node, &self.functions, &mut self.draws)?,
         }
         Ok(())
     }
@@ -205,20 +233,7 @@ impl VisitorMut for Rewrite {
     }
 
     fn post_visit_expr(&mut self, node: &mut Expr) -> ControlFlow<Problem> {
-        flow(expressions::rewrite(node, &self.functions, &mut self.draws))
-    }
-}
-
-fn check_body(body: &SetExpr) -> PlanResult {
-    match body {
-        SetExpr::SetOperation { op: SetOperator::Union, left, right, .. } => {
-            check_body(left).and_then(|()| check_body(right))
-        }
-        SetExpr::SetOperation { op, .. } => {
-            refuse!(near: &op.to_string(), "{op} is not supported; use a JOIN, or a LEFT JOIN with IS NULL")
-        }
-        SetExpr::Select(_) | SetExpr::Query(_) | SetExpr::Values(_) => Ok(()),
-        _ => refuse!("expected SELECT or VALUES"),
+        flow(self.expression(node))
     }
 }
 
@@ -248,8 +263,7 @@ fn rewrite_select(select: &mut Select) -> PlanResult {
     if let GroupByExpr::Expressions(keys, _) = &mut select.group_by
         && !keys.is_empty()
     {
-        *keys = std::mem::take(keys).into_iter().flat_map(windows::group_keys).collect();
-        keys.push(call(END_OF_KEYS, Vec::new()));
+        *keys = grouping::keys_of(std::mem::take(keys))?;
     }
     Ok(())
 }

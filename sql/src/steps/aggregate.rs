@@ -1,6 +1,6 @@
-//! `GROUP BY` and `DISTINCT`.
+//! The step that aggregates rows by keys, for `GROUP BY` and `DISTINCT`.
 
-use super::columns::{Id, among, arguments_of, ids_in, reference, references};
+use super::columns::{Id, among, ids_in, reference, references};
 use super::edits::{Memory, of_kind};
 use super::flow::{Compiled, Demand, Time, Wanted, position_or_push};
 use super::origins::level;
@@ -8,7 +8,6 @@ use super::reader::Counting;
 use super::window::WindowsStep;
 use super::{Lasting, Planner, Relation, Step, Traits, columns::Role};
 use crate::functions::aggregates::Aggregate;
-use crate::functions::markers::{END_OF_KEYS, WINDOW_BOUNDS};
 use crate::operators::accumulator::Call;
 use crate::operators::aggregate::{Aggregates, Groups};
 use crate::operators::slots::Slots;
@@ -19,8 +18,8 @@ use crate::problem::{PlanResult, refuse};
 use crate::row::types;
 use datafusion_expr::expr::AggregateFunction;
 use datafusion_expr::planner::ContextProvider;
-use datafusion_expr::utils::grouping_set_to_exprlist;
-use datafusion_expr::{Case, Expr, LogicalPlan, lit, logical_plan};
+use datafusion_expr::{Case, Expr, LogicalPlan, lit};
+use std::sync::Arc;
 use tidegate::operator::StateParameters;
 
 /// A `GROUP BY` or `DISTINCT`.
@@ -36,6 +35,17 @@ impl AggregateStep {
     /// Returns `true` if its groups never lose a row.
     pub(super) fn only_adds(&self) -> bool {
         !self.input.traits.changes
+    }
+
+    /// Returns `true` if it has one group of all rows.
+    pub(super) fn is_total(&self) -> bool {
+        self.keys.is_empty() && matches!(self.grouping, Grouping::Keys(_))
+    }
+
+    /// Returns the results that are 0 without rows.
+    pub(super) fn counts(&self) -> Vec<Id> {
+        let counts = self.calls.iter().filter(|bound| bound.call.function == Aggregate::Count);
+        counts.map(|bound| bound.result).collect()
     }
 
     /// Iterates over the results that a further row never moves back in an order.
@@ -72,59 +82,33 @@ pub(super) struct BoundCall {
 impl Planner<'_> {
     pub(super) fn distinct(&mut self, input: &LogicalPlan) -> PlanResult<Relation> {
         let input = self.lower(input, Vec::new())?;
+        self.distinct_rows(input)
+    }
+
+    pub(super) fn distinct_rows(&mut self, input: Relation) -> PlanResult<Relation> {
         let keys = input.outputs.clone();
         self.aggregate(input, keys, Vec::new(), "distinct")
     }
 
-    pub(super) fn group_by(&mut self, node: &logical_plan::Aggregate) -> PlanResult<Relation> {
-        let mut input = self.lower(&node.input, Vec::new())?;
-
-        // A key that is written twice has only one column.
-        let columns: Vec<_> =
-            grouping_set_to_exprlist(&node.group_expr)?.into_iter().cloned().collect();
-        let end = columns.iter().position(|key| arguments_of(key, END_OF_KEYS).is_some());
-        let (written, implied) = columns.split_at(end.unwrap_or(columns.len()));
-
-        match written
-            .iter()
-            .filter(|key| arguments_of(key, WINDOW_BOUNDS[0]).is_some())
-            .collect::<Vec<_>>()[..]
-        {
-            [] => {}
-            [marker] => {
-                let marker = input.bind(marker, &node.input)?;
-                input = self.windows(input, &marker, false)?;
-            }
-            _ => {
-                refuse!(near: "GROUP", "a GROUP BY has only one window; put the other into a subquery")
-            }
+    /// Returns distinct rows that come as changes, so that a repeated one renews its time to live in the next step.
+    pub(super) fn renewed_keys(&mut self, input: Relation) -> PlanResult<Relation> {
+        let mut rows = self.distinct_rows(input)?;
+        if let Step::Aggregate(step) = &*rows.step {
+            rows.traits.changes |= matches!(step.grouping, Grouping::Keys(Timing::AtOnce { .. }));
         }
+        Ok(rows)
+    }
 
-        let bind_key = |key: &Expr| match WINDOW_BOUNDS
-            .iter()
-            .position(|bound| arguments_of(key, bound).is_some())
-        {
-            Some(index) if let Step::Windows(step) = &*input.step => {
-                Ok(reference(step.bounds[index]))
-            }
-            _ => input.bind(key, &node.input),
-        };
-        let keys = written.iter().map(bind_key).collect::<PlanResult<_>>()?;
-
-        let mut calls = Vec::new();
-        for value in input.bind_all(&node.aggr_expr, &node.input)? {
-            let Expr::AggregateFunction(call) = value else {
-                unreachable!("the planner lists only calls")
-            };
-            calls.push(self.call(&call, &input.traits)?);
-        }
-
-        // The planner lets a query select columns that follow from its keys. Flink doesn't, and neither do we.
-        let mut relation = self.aggregate(input, keys, calls, "")?;
-        relation
-            .outputs
-            .splice(written.len()..written.len(), implied.iter().map(|_| implied[0].clone()));
-        Ok(relation)
+    pub(super) fn plain_call(
+        &mut self,
+        function: Aggregate,
+        argument: &Expr,
+        input: &Relation,
+    ) -> PlanResult<BoundCall> {
+        let function = Arc::new(function.into());
+        let arguments = vec![argument.clone()];
+        let call = AggregateFunction::new_udf(function, arguments, false, None, Vec::new(), None);
+        self.call(&call, &input.traits)
     }
 
     pub(super) fn call(
@@ -179,7 +163,7 @@ impl Planner<'_> {
     }
 
     /// Returns the step whose outputs are `keys`, and then the results of the calls.
-    fn aggregate(
+    pub(super) fn aggregate(
         &mut self,
         mut input: Relation,
         mut keys: Vec<Expr>,
@@ -208,6 +192,10 @@ impl Planner<'_> {
             time = (!step.window.is_by_clock).then_some(step.time);
             grouping = Grouping::Windows(step.window, step.bounds);
             bounds = references(&step.bounds);
+        }
+
+        if self.has_subqueries && matches!(grouping, Grouping::Keys(_)) {
+            calls.iter_mut().for_each(|bound| make_exact(&mut bound.call));
         }
 
         let mut stored_keys = self.in_stored_order(&keys);
@@ -319,7 +307,8 @@ impl Planner<'_> {
                 let groups = Groups::new(aggregates, keys.len());
                 let mut step = self.step_of_groups(groups, timing, &input.traits, demand);
                 let mut input = self.flow(input, wanted)?;
-                if timing == Timing::AtEnd {
+                let has_exact_floats = step.logic.aggregates.calls.iter().any(|call| call.retracts);
+                if timing == Timing::AtEnd && !has_exact_floats {
                     self.allow_summaries(&mut input, &mut step.logic);
                 }
                 Ok((Node::Groups(input, step), layout))
@@ -377,4 +366,10 @@ impl Planner<'_> {
             .and(self.aggregate_parameters(demand, &aggregates, has_windows))
             .and(self.precision_parameters(demand, "", &compared, wanted)?))
     }
+}
+
+/// Makes a sum of floats independent of the order of its rows, as it is for rows that may be taken back.
+fn make_exact(call: &mut Call) {
+    let is_sum = matches!(call.function, Aggregate::Sum | Aggregate::Average);
+    call.retracts |= is_sum && call.argument_type.is_floating();
 }

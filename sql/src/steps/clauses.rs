@@ -18,7 +18,7 @@ impl Planner<'_> {
             Step::Values(..) => "VALUES".to_owned(),
             Step::Union(..) => "UNION".to_owned(),
             Step::Windows(step) => step.window.to_string(),
-            Step::Unnest(step) => format!("UNNEST({})", self.name_of(&step.collection)),
+            Step::Unnest(step) => step.clause.clone(),
             Step::Aggregate(step) => self.aggregate_clause(step),
             Step::Top(step) => self.top_clause(&step.selection),
             Step::Over(step) => self.describe_over(&step.over),
@@ -68,14 +68,9 @@ impl Planner<'_> {
         }
     }
 
-    fn join_clause(&self, JoinStep { sides: [left, right], method, .. }: &JoinStep) -> String {
-        let kind = match (left.is_outer, right.is_outer) {
-            (false, false) => "JOIN",
-            (true, false) => "LEFT JOIN",
-            (false, true) => "RIGHT JOIN",
-            (true, true) => "FULL JOIN",
-        };
-        let mut clause = format!("{kind} {}", right.input.traits.sources.join(", "));
+    fn join_clause(&self, step: &JoinStep) -> String {
+        let JoinStep { sides: [left, right], method, .. } = step;
+        let mut clause = format!("{} {}", step.keyword(), right.input.traits.sources.join(", "));
 
         if matches!(method, Method::AsOf | Method::Lookup) {
             clause += " FOR SYSTEM_TIME";

@@ -2,6 +2,7 @@
 
 use super::{Planner, Relation};
 use crate::calc::compile::{Compiler, position_of};
+use crate::functions::markers::END_OF_KEYS;
 use crate::functions::operators::common_type;
 use crate::functions::typed::{MAX_OPERATIONS, Typed};
 use crate::operators::windows::Window;
@@ -95,11 +96,12 @@ impl Planner<'_> {
         role_after: impl Fn(Role) -> Role,
     ) -> PlanResult<Vec<Id>> {
         let add = |value: &Expr| {
-            let id = self.add_column(
-                self.name_of(value),
-                self.type_of(value)?,
-                role_after(self.role_of(value)),
-            );
+            // A column that isn't in `GROUP BY` is refused only if something reads it.
+            let is_refused = arguments_of(value, END_OF_KEYS).is_some();
+            let data_type = if is_refused { DataType::Null } else { self.type_of(value)? };
+
+            let id =
+                self.add_column(self.name_of(value), data_type, role_after(self.role_of(value)));
             self.columns[id].source = Some(value.clone());
             self.columns[id].origin = self.origin_of(value);
             Ok(id)
@@ -109,6 +111,12 @@ impl Planner<'_> {
         let definitions: Vec<Expr> = values.iter().map(|value| self.in_originals(value)).collect();
         self.find_copies(&ids, &definitions);
         Ok(ids)
+    }
+
+    pub(super) fn rename(&mut self, column: &Expr, name: String) {
+        if let Expr::Column(column) = column {
+            self.columns[id_of(column)].name = name;
+        }
     }
 
     pub(super) fn sources(&self, ids: &[Id]) -> Vec<Expr> {
@@ -217,6 +225,14 @@ pub fn among(ids: &[Id], needed: &BTreeSet<Id>) -> Vec<Id> {
 /// Replaces the columns of `schema` with their values.
 pub fn resolve(expr: &Expr, schema: &DFSchema, values: &[Expr]) -> PlanResult<Expr> {
     substitute(expr, &|column| Ok(values[schema.index_of_column(column)?].clone()))
+}
+
+/// Replaces the columns `ids` with `values`, and keeps all others.
+pub fn replaced(expr: &Expr, ids: &[Id], values: &[Expr]) -> PlanResult<Expr> {
+    substitute(expr, &|column| {
+        let index = ids.iter().position(|id| *id == id_of(column));
+        Ok(index.map_or_else(|| column.clone().into(), |index| values[index].clone()))
+    })
 }
 
 pub fn substitute(expr: &Expr, value_of: &dyn Fn(&Column) -> PlanResult<Expr>) -> PlanResult<Expr> {

@@ -30,6 +30,8 @@ pub struct JoinStep {
     pub nullable_keys: usize,
     pub method: Method,
     pub timing: Timing,
+    /// Set if each left row has one result, in which this column tells whether it has a partner.
+    pub mark: Option<Id>,
 }
 
 /// One side of a join.
@@ -142,12 +144,16 @@ impl Planner<'_> {
             nullable_keys: 0,
             method: Method::Symmetric(None),
             timing: self.without_window(),
+            mark: None,
         };
         match as_of {
             Some(time) => self
                 .join_versions(&mut step, &time)
                 .map_err(|problem| problem.near("SYSTEM_TIME"))?,
-            None => self.join_streams(&mut step)?,
+            None => {
+                self.join_streams(&mut step)?;
+                self.warn_if_keyless(&step);
+            }
         }
 
         let traits = self.join_traits(&step);
@@ -161,7 +167,7 @@ impl Planner<'_> {
         })
     }
 
-    fn join_input(
+    pub(super) fn join_input(
         &mut self,
         input: Relation,
         side: Side,
@@ -174,7 +180,7 @@ impl Planner<'_> {
         Ok(JoinInput { input, columns, keys: Vec::new(), time: None, is_outer: is_outer[side] })
     }
 
-    fn join_traits(&mut self, step: &JoinStep) -> Traits {
+    pub(super) fn join_traits(&mut self, step: &JoinStep) -> Traits {
         let [left, right] = &step.sides;
         let mut traits = left.input.traits.and(&right.input.traits);
 
@@ -230,12 +236,11 @@ impl Planner<'_> {
         Ok(())
     }
 
-    fn join_streams(&mut self, step: &mut JoinStep) -> PlanResult {
+    pub(super) fn join_streams(&mut self, step: &mut JoinStep) -> PlanResult {
         let interval = self.find_interval(step);
         self.find_keys(step, |_| true)?;
         let window = self.common_window(step);
         self.add_implied_keys(step)?;
-        self.warn_if_keyless(step);
 
         for id in step.sides.iter().flat_map(|side| &side.columns) {
             let role = &mut self.columns[*id].role;
@@ -329,7 +334,10 @@ impl Planner<'_> {
         let required = ids_in(&step.conditions);
         let needed: BTreeSet<Id> = &demand.needed | &required;
         let columns = step.sides.each_ref().map(|side| among(&side.columns, &needed));
-        let layout = columns.concat();
+        let layout = match step.mark {
+            Some(mark) => [&columns[Side::Left][..], &[mark]].concat(),
+            None => columns.concat(),
+        };
 
         let is_outer = step.sides.iter().any(|side| side.is_outer);
         let own_conditions = if is_outer { &step.conditions[..] } else { &[] };
@@ -400,6 +408,7 @@ impl Planner<'_> {
             nullable_keys: step.nullable_keys,
             widths: columns.each_ref().map(Vec::len),
             is_outer: step.sides.each_ref().map(|side| side.is_outer),
+            marks: step.mark.is_some(),
             condition: Arc::new(self.program(&layout, conditions, &references(&layout))?),
         })
     }
@@ -482,14 +491,18 @@ impl JoinStep {
         }
     }
 
-    fn kind(&self) -> String {
-        let kind = match self.sides.each_ref().map(|side| side.is_outer) {
+    pub(super) fn keyword(&self) -> &'static str {
+        match self.sides.each_ref().map(|side| side.is_outer) {
+            _ if self.mark.is_some() => "EXISTS",
             [false, false] => "JOIN",
             [true, false] => "LEFT JOIN",
             [false, true] => "RIGHT JOIN",
             [true, true] => "FULL JOIN",
-        };
+        }
+    }
 
+    fn kind(&self) -> String {
+        let kind = self.keyword();
         let kind = match self.nullable_keys {
             0 => kind.to_owned(),
             count => format!("{kind} that matches NULL in {count} of its keys"),

@@ -4,6 +4,7 @@ use super::Planner;
 use super::columns::id_of;
 use crate::calc::intervals::millis_of;
 use crate::functions::ambient;
+use crate::functions::markers::IS_SINGLE;
 use crate::functions::typed::Typed;
 use crate::row::text::{self, Style};
 use crate::row::{Value, types};
@@ -83,6 +84,8 @@ impl Planner<'_> {
                 ("cast", [value, Expr::Literal(ScalarValue::Utf8(Some(target)), _)]) => {
                     format!("CAST({} AS {target})", self.name_of(value))
                 }
+                // Its place would change with an edit, too.
+                (IS_SINGLE, [.., count]) => format!("{} = 1", self.name_of(count)),
                 // The number of the call would change with each edit before it.
                 (name, [_, arguments @ ..]) if ambient::FUNCTIONS.contains(&name) => {
                     format!("{}({})", &name[1..], self.names_of(arguments))

@@ -5,7 +5,7 @@ use super::flow::{Wanted, clock_in, position_or_push};
 use super::reader::{Counting, Reader, Use};
 use super::top::{Ordered, Selection};
 use super::{Planner, Query, Relation, Step};
-use crate::catalog::tables_in;
+use crate::catalog::{has_subqueries, tables_in};
 use crate::operators::stateful::Timing;
 use crate::parse::Statement;
 use crate::plan::Answer;
@@ -56,6 +56,7 @@ impl Planner<'_> {
         let has_versions = tables_in(query).iter().any(|table| table.reads_versions());
         self.is_final =
             self.is_bounded(query)? && !has_versions && (wants_final || self.settings.is_batch);
+        self.has_subqueries = has_subqueries(query);
         self.lower(query, Vec::new())
     }
 

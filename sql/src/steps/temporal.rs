@@ -39,7 +39,9 @@ impl Planner<'_> {
         {
             step.method = Method::Lookup;
             if self.find_keys(step, |key| matches!(key, Expr::Column(_)))?.is_empty() {
-                refuse!("a lookup needs an equality with a column of its table; add one after ON");
+                refuse!(
+                    "a lookup needs an equality of a column of its table with a column of the left row; add one after ON, and select a constant key as such a column first"
+                );
             }
         } else if is_by_clock && left.input.traits.changes {
             refuse!(

@@ -6,6 +6,7 @@ use super::flow::{Compiled, Demand, Time, Wanted, position_or_push};
 use super::origins::level;
 use super::reader::{Counting, Reader};
 use super::{Lasting, Planner, Relation, Step};
+use crate::catalog::is_subquery;
 use crate::functions::markers::ROW_NUMBER;
 use crate::operators::latest::{Duty, Latest};
 use crate::operators::sorting::Order;
@@ -16,7 +17,7 @@ use crate::problem::{PlanResult, refuse};
 use arrow::datatypes::DataType;
 use datafusion_common::ScalarValue;
 use datafusion_expr::{
-    BinaryExpr, Expr, Limit, LogicalPlan, Operator, SortExpr, lit, logical_plan,
+    BinaryExpr, Expr, Limit, LogicalPlan, Operator, Projection, SortExpr, lit, logical_plan,
 };
 use std::collections::BTreeSet;
 use tidegate::operator::StateParameters;
@@ -53,6 +54,64 @@ pub struct TopStep {
     pub timing: Timing,
     columns: Vec<Id>,
     time: Option<Time>,
+}
+
+/// A plan, divided at its `ORDER BY`.
+pub struct Sorted<'a> {
+    pub input: &'a LogicalPlan,
+    order: &'a [SortExpr],
+    /// They remove the columns that only the order needs.
+    projections: Vec<&'a Projection>,
+}
+
+impl<'a> Sorted<'a> {
+    pub fn of(plan: &'a LogicalPlan) -> Self {
+        match plan {
+            LogicalPlan::Sort(node) => {
+                Sorted { input: &node.input, order: &node.expr, projections: Vec::new() }
+            }
+            LogicalPlan::Projection(node)
+                if let mut sorted = Sorted::of(&node.input)
+                    && !sorted.order.is_empty()
+                    && !is_subquery(node) =>
+            {
+                sorted.projections.push(node);
+                sorted
+            }
+            _ => Sorted { input: plan, order: &[], projections: Vec::new() },
+        }
+    }
+
+    pub fn uses_outer_columns(&self) -> bool {
+        let projected = self.projections.iter().flat_map(|node| &node.expr);
+        self.order.iter().map(|sort| &sort.expr).chain(projected).any(Expr::contains_outer)
+    }
+
+    /// Returns the order over the rows of its input.
+    pub(super) fn order_of(&self, rows: &Relation) -> PlanResult<Vec<SortExpr>> {
+        let bind = |sort: &SortExpr| Ok(sort.with_expr(rows.bind(&sort.expr, self.input)?));
+        self.order.iter().map(bind).collect()
+    }
+
+    /// Gives the sorted rows the columns of the whole plan.
+    pub(super) fn projected(&self, mut rows: Relation) -> PlanResult<Relation> {
+        for node in &self.projections {
+            rows.outputs = rows.bind_all(&node.expr, &node.input)?;
+        }
+        Ok(rows)
+    }
+}
+
+/// Returns the number of rows to skip, and the last place to keep.
+pub fn bounds_of(node: &Limit) -> PlanResult<(usize, Option<usize>)> {
+    let count = |value: &Expr| match value.as_literal() {
+        Some(ScalarValue::Int64(Some(count @ 0..))) => Ok(*count as usize),
+        _ => refuse!(near: "LIMIT", "LIMIT and OFFSET take a literal number that isn't negative"),
+    };
+
+    let skipped = node.skip.as_deref().map_or(Ok(0), count)?;
+    let limit = node.fetch.as_deref().map(count).transpose()?;
+    Ok((skipped, limit.map(|limit| limit + skipped)))
 }
 
 impl Planner<'_> {
@@ -108,16 +167,8 @@ impl Planner<'_> {
     }
 
     pub(super) fn limit(&mut self, node: &Limit) -> PlanResult<Relation> {
-        let count = |value: &Expr| match value.as_literal() {
-            Some(ScalarValue::Int64(Some(count @ 0..))) => Ok(*count as usize),
-            _ => {
-                refuse!(near: "LIMIT", "LIMIT and OFFSET take a literal number that isn't negative")
-            }
-        };
-
-        let skipped = node.skip.as_deref().map_or(Ok(0), count)?;
-        let limit = node.fetch.as_deref().map(count).transpose()?;
-        self.first_rows(&node.input, skipped, limit.map(|limit| limit + skipped))
+        let (skipped, limit) = bounds_of(node)?;
+        self.first_rows(&node.input, skipped, limit)
     }
 
     /// Returns the rows of `plan` up to the place `limit`, in the order that it has.
@@ -127,39 +178,31 @@ impl Planner<'_> {
         skipped: usize,
         limit: Option<usize>,
     ) -> PlanResult<Relation> {
-        let (input, order) = match plan {
-            // It removes the columns that only the order needs.
-            LogicalPlan::Projection(node) if matches!(*node.input, LogicalPlan::Sort(_)) => {
-                let sorted = self.first_rows(&node.input, skipped, limit)?;
-                return Ok(Relation {
-                    outputs: sorted.bind_all(&node.expr, &node.input)?,
-                    ..sorted
-                });
-            }
-            LogicalPlan::Sort(node) => (&*node.input, &node.expr[..]),
-            other => (other, &[][..]),
-        };
+        let sorted = Sorted::of(plan);
+        let rows = self.lower(sorted.input, Vec::new())?;
+        let order = sorted.order_of(&rows)?;
 
-        let rows = self.lower(input, Vec::new())?;
-        let order = order
-            .iter()
-            .map(|sort| Ok(sort.with_expr(rows.bind(&sort.expr, input)?)))
-            .collect::<PlanResult<_>>()?;
         if limit.is_none() && !self.is_final {
             return match self.sorted_by_time(rows, order) {
-                Ok(sorted) if skipped == 0 => Ok(sorted),
+                Ok(rows) if skipped == 0 => sorted.projected(rows),
                 _ => {
                     refuse!(near: "ORDER", "ORDER BY of a stream needs a LIMIT, because its rows don't end; add one, or sort final rows by their event time first")
                 }
             };
         }
 
-        let mut relation = self.top(
-            rows,
-            Selection { order, limit, is_permanent: true, ..Selection::default() },
-            "order",
-        )?;
+        let selection = Selection { order, limit, is_permanent: true, ..Selection::default() };
+        sorted.projected(self.ranked(rows, selection, skipped)?)
+    }
 
+    /// Returns the rows of a selection without their ranks, and without the first `skipped` of each key.
+    pub(super) fn ranked(
+        &mut self,
+        rows: Relation,
+        selection: Selection,
+        skipped: usize,
+    ) -> PlanResult<Relation> {
+        let mut relation = self.top(rows, selection, "order")?;
         if let Some(rank) = relation.outputs.pop()
             && skipped > 0
         {

@@ -2,7 +2,7 @@
 
 use super::columns::{Id, Role, among};
 use super::flow::{Compiled, Demand, Wanted};
-use super::{Planner, Relation, Step, Traits};
+use super::{Lasting, Planner, Relation, Step, Traits};
 use crate::plan::Node;
 use crate::problem::PlanResult;
 use crate::row::Row;
@@ -78,6 +78,22 @@ impl Planner<'_> {
             .iter()
             .fold(branches[0].traits.clone(), |all, branch| all.and(&branch.traits));
         Ok(Relation::new(self.uid("union"), Step::Union(branches, ids.clone()), &ids, traits))
+    }
+
+    /// Declares rows final whose step has changes, of which its filters and outputs leave only new rows.
+    ///
+    /// A union of one branch keeps later expressions away from the changes that are dropped.
+    pub(super) fn only_growing(&mut self, rows: Relation) -> PlanResult<Relation> {
+        let mut grown = self.union_of(vec![rows])?;
+        grown.traits = Traits {
+            changes: false,
+            has_halves: false,
+            lasting: Lasting::No,
+            changing_joins: 0,
+            key: None,
+            ..grown.traits
+        };
+        Ok(grown)
     }
 
     /// Adds the name in each branch to the origins of different columns that look alike. In a union of unions, `v or w or x` may

@@ -9,11 +9,13 @@ use crate::operators::unnest::{Elements, Unnest};
 use crate::plan::Node;
 use crate::problem::PlanResult;
 use crate::row::{maps, types};
+use arrow::datatypes::DataType;
 use datafusion_expr::{Expr, Projection, lit};
 
 pub struct UnnestStep {
     input: Relation,
-    pub collection: Expr,
+    collection: Expr,
+    pub clause: String,
     shape: Elements,
     /// The columns of an element, and then its number.
     elements: Vec<Id>,
@@ -51,6 +53,7 @@ impl Planner<'_> {
             fields: types::has_rows(&data_type).then_some(fields.len() - 1),
             is_multiset: maps::is_multiset(&data_type),
             is_outer: *is_outer == lit(true),
+            is_count: false,
         };
 
         let columns = self.pass_on(&input.outputs, |role| role)?;
@@ -75,13 +78,35 @@ impl Planner<'_> {
 
         let outputs = [&columns[..], &elements].concat();
         let traits = Traits { tables, ..input.traits.with_changes(input.traits.changes) };
-        let step = Step::Unnest(UnnestStep { input, collection, shape, elements, columns });
+        let clause = format!("UNNEST({})", self.name_of(&collection));
+        let step = Step::Unnest(UnnestStep { input, collection, clause, shape, elements, columns });
         let mut relation =
             Relation::new(self.uid("unnest"), step, &outputs[..node.expr.len()], traits);
         for condition in above {
             relation.filters.push(resolve(&condition, &node.schema, &relation.outputs)?);
         }
         Ok(relation)
+    }
+
+    /// Repeats each row `count` times, and appends the number of each copy. Checkpoints contain the `name`.
+    pub(super) fn repeated(
+        &mut self,
+        input: Relation,
+        count: Expr,
+        name: &str,
+    ) -> PlanResult<Relation> {
+        let columns = self.pass_on(&input.outputs, |role| role)?;
+        let elements = vec![
+            self.add_column(format!("count of {name}"), DataType::Int64, Role::Plain),
+            self.add_column(format!("one of {name}"), DataType::Int32, Role::Plain),
+        ];
+
+        let outputs = [&columns[..], &elements[1..]].concat();
+        let traits = input.traits.with_changes(input.traits.changes);
+        let shape = Elements { is_count: true, ..Elements::default() };
+        let clause = name.to_owned();
+        let step = UnnestStep { input, collection: count, clause, shape, elements, columns };
+        Ok(Relation::new(self.uid("copies"), Step::Unnest(step), &outputs, traits))
     }
 
     /// Returns the reader of the input of a step without state, which passes on `columns` and makes several rows of a `value`.
@@ -116,7 +141,7 @@ impl Planner<'_> {
         step: UnnestStep,
         demand: &Demand,
     ) -> PlanResult<Compiled> {
-        let UnnestStep { input, collection, shape, elements, columns } = step;
+        let UnnestStep { input, collection, shape, elements, columns, .. } = step;
         let columns = among(&columns, &demand.needed);
 
         let number = &self.columns[elements[elements.len() - 1]].name;

@@ -29,7 +29,7 @@ pub struct WindowsStep {
     /// The `PARTITION BY` of sessions; `None` after `GROUP BY SESSION(..)`, where the keys are that.
     pub partition: Option<Vec<Expr>>,
     pub bounds: [Id; 3],
-    columns: Vec<Id>,
+    pub columns: Vec<Id>,
 }
 
 pub fn is_window_table(node: &Projection) -> bool {

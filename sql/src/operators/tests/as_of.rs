@@ -14,6 +14,7 @@ fn left_join() -> Step<AsOf> {
         nullable_keys: 0,
         widths: [1, 1],
         is_outer: [true, false],
+        marks: false,
         condition: Arc::default(),
     };
     Step::new(

@@ -12,8 +12,14 @@ use tidegate::prelude::Timestamp;
 use tidegate_engine::checkpoint::codec::{decode, encode};
 
 pub(super) fn join(is_outer: [bool; 2], bounds: Option<Bounds>) -> Join {
-    let pairing =
-        Pairing { keys: 1, nullable_keys: 0, widths: [1, 1], is_outer, condition: Arc::default() };
+    let pairing = Pairing {
+        keys: 1,
+        nullable_keys: 0,
+        widths: [1, 1],
+        is_outer,
+        marks: false,
+        condition: Arc::default(),
+    };
     Join {
         pairing,
         slots: [slots(1), slots(1)],
