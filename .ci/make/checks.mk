@@ -99,7 +99,7 @@ sql-scripts: sql-programs ## Check the public scripts in CORPORA=path, and print
 
 sql-runs: sql-programs ## Run the cookbook's recipes in CORPORA=path, and compare TPC-H with DuckDB
 	$(SQL_TESTS) python3 integration-tests/sql/public_runs.py $(SQL_CORPORA)
-	$(SQL_TESTS) $(TPCH)
+	$(SQL_TESTS) .ci/with-servers $(TPCH)
 
 s3: setup-test ## Test checkpoints against a local S3 server (moto, installed into the cache)
 	@TEST=s3:: $(LOOP) test

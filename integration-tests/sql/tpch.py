@@ -1,9 +1,11 @@
 """Compares the 22 queries of TPC-H with DuckDB's answers, or with --speed their CPU time with Flink's streaming mode."""
 
 import argparse
+import atexit
 import importlib
 import json
 import math
+import os
 import re
 import statistics
 import subprocess
@@ -12,13 +14,15 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import corpora
-from engines import SQL, Flink, applied, cell, files, folder, run, run_through_kill
+from engines import ROOT, SQL, Flink, applied, cell, files, folder, run, run_through_kill
 from nexmark import MINI_BATCHES, cpu_seconds
 from public_scripts import name_of_table
 
 # Of so many rows, one first arrives with a wrong number, and one arrives twice and is deleted once.
 CHANGE_EVERY = 50
 OPTIONS = r"(?s)WITH \(.*"
+KAFKA = "'connector' = 'kafka', 'properties.bootstrap.servers' = '${TIDEGATE_KAFKA}'"
+TOPICS = f"tpch-{os.getpid()}-"
 
 Answer = Sequence[Sequence[object]]
 
@@ -38,15 +42,29 @@ class Tables:
             self.oracle.execute(f"{statement.partition('WITH')[0]}; COPY {name} FROM '{path}' (DELIMITER '|', HEADER false)")
 
     def as_changes(self) -> str:
-        """Writes each table as Debezium's changes, and returns their declarations."""
-        for name in self.statements:
+        """Fills a topic with Debezium's changes for each table, and returns their declarations."""
+        declarations = ""
+        for name, statement in self.statements.items():
             rows = self.oracle.execute(f"SELECT to_json({name}) FROM {name}").fetchall()
-            with (self.data / f"{name}.json").open("w") as output:
+            path = self.data / f"{name}.json"
+            with path.open("w") as output:
                 for number, (row,) in enumerate(rows):
                     output.writelines(changes_of(row, number))
 
-        options = {name: files(self.data / f"{name}.json", "debezium-json") for name in self.statements}
-        return "".join(re.sub(OPTIONS, options[name], statement) for name, statement in self.statements.items())
+            # With one key, the changes stay in their order.
+            topic = f"{KAFKA}, 'topic' = '{TOPICS}{name}'"
+            keyed = "'format' = 'raw', 'key.format' = 'raw', 'key.fields' = 'k', 'value.fields-include' = 'EXCEPT_KEY'"
+            tables = f"CREATE TABLE f (v STRING) {files(path, 'raw')} CREATE TABLE t (k STRING, v STRING) WITH ({topic}, {keyed});"
+            run(f"{tables} INSERT INTO t SELECT 'k', v FROM f", "--parallelism=1")
+
+            reading = "'format' = 'debezium-json', 'scan.startup.mode' = 'earliest-offset', 'scan.bounded.mode' = 'latest-offset'"
+            declarations += re.sub(OPTIONS, f"WITH ({topic}, {reading});", statement)
+        return declarations
+
+
+def delete_topics() -> None:
+    tool = [f"{ROOT}/.ci/kafka", "tool", "org.apache.kafka.tools.TopicCommand", "--bootstrap-server", os.environ["TIDEGATE_KAFKA"]]
+    subprocess.run([*tool, "--delete", "--if-exists", "--topic", f"{TOPICS}.*"], check=True, capture_output=True)
 
 
 def changes_of(row: str, number: int) -> list[str]:
@@ -85,6 +103,7 @@ def insertion(root: Path, number: int, query: str, options: str) -> str:
 
 def compare_rows(root: Path, queries: dict[int, str], scale: float) -> bool:
     tables = Tables(root, scale)
+    atexit.register(delete_topics)
     changes = tables.as_changes()
     verdicts = []
 
@@ -93,7 +112,7 @@ def compare_rows(root: Path, queries: dict[int, str], scale: float) -> bool:
         printed = [list(json.loads(line).values()) for line in run(tables.text + query, "--format=json").splitlines()]
 
         output = folder()
-        run_through_kill(changes + insertion(root, number, query, files(output, "debezium-json")), 2000)
+        run_through_kill(changes + insertion(root, number, query, files(output, "debezium-json")), int(scale * 20_000))
         written = applied(output)
 
         has_no_wrong_deletion = all(count > 0 for count in written.values())
