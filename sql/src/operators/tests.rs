@@ -5,6 +5,7 @@ mod as_of;
 mod held_deletions;
 mod join;
 mod latest;
+mod marks;
 mod outliving;
 mod top;
 mod windows;
