@@ -55,6 +55,9 @@ class Spreads(unittest.TestCase):
             framed = f"SELECT {calls.replace(')', ') OVER w')} FROM e WINDOW w AS (ORDER BY id ROWS 4 PRECEDING) ORDER BY id"
             self.assertEqual(exact_rows(rows + framed)[4:], [spreads(numbers[start : start + 5], scale) for start in range(36)])
 
+    def test_a_variance_beyond_its_type_is_an_error(self) -> None:
+        self.assertIn("too large for INT", attempt(table("v INT", 0, 4_000_001) + "SELECT VAR_POP(v) FROM e").stderr)
+
     def test_rows_that_are_taken_back_leave_no_trace(self) -> None:
         # Each sum is huge after the first row of its key, and small after the second.
         rows = table("k INT, v BIGINT", *(f"{k},{v}" for k in range(5) for v in (10**9, k * k - 10**9)))

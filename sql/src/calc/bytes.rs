@@ -1,8 +1,19 @@
 //! Limits a batch by its bytes. Rows may share a long text or a large collection, of which a formula makes a copy for each.
 
-use super::{Formula, Numbered};
+use super::{Formula, Numbered, Output, Program};
 use crate::functions::typed::references::{MAX_BATCH_BYTES, bytes_of};
 use crate::row::Value;
+
+impl Program {
+    /// Estimates the bytes that the computed results of a row may take.
+    pub fn result_bytes(&self, row: &[Value]) -> usize {
+        let of_output = |output: &Output| match output {
+            Output::Compute(formula) => formula.copied_bytes(row),
+            _ => 0,
+        };
+        self.outputs.iter().map(of_output).sum()
+    }
+}
 
 impl Formula {
     /// Estimates the bytes that it copies for a row.

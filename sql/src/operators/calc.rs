@@ -4,6 +4,7 @@ use super::held::{Held, Patience};
 use super::initial_content::BEGUN;
 use super::rejects::Rejects;
 use crate::calc::{BATCH_ROWS, Failure, Numbered, Program};
+use crate::functions::typed::references::MAX_BATCH_BYTES;
 use crate::row::view::RowView;
 use crate::row::zones::LocalZone;
 use crate::row::{Row, RowChange, Value};
@@ -100,6 +101,8 @@ pub struct Calc {
     /// The changes whose rows are in `rows`. A row's number is twice its change's index, plus 1 for a new version.
     changes: Vec<(Timestamp, RowChange)>,
     rows: Vec<Numbered>,
+    /// An estimate for the results of `rows`.
+    result_bytes: usize,
     spare: Row,
     splits: SplitTracker,
     /// The source's split of all gathered rows.
@@ -137,6 +140,7 @@ impl Calc {
             doubtful: None,
             changes: Vec::new(),
             rows: Vec::new(),
+            result_bytes: 0,
             spare: Row::default(),
             splits: SplitTracker::default(),
             split: 0,
@@ -163,6 +167,7 @@ impl Calc {
         // A target may have an old version of which nobody knows whether it has passed the filters.
         let keeps: fn(usize) -> bool = if self.is_last { is_old_version } else { |_| false };
         let gathered = self.rows.len();
+        self.result_bytes = 0;
         let failures = self.program.run_keeping(&mut self.rows, keeps, self.watermark);
         if let Some(latest) = failures.last() {
             self.fails_in_filter = !latest.is_past_filters;
@@ -356,11 +361,13 @@ impl Operator<RowChange> for Calc {
         if self.ignores(&change) {
             return Ok(());
         }
-        if self.split != self.splits.current() || self.rows.len() >= BATCH_ROWS {
+        let is_full = self.rows.len() >= BATCH_ROWS || self.result_bytes > MAX_BATCH_BYTES;
+        if is_full || self.split != self.splits.current() {
             self.emit_gathered(out)?;
             self.split = self.splits.current();
         }
 
+        self.result_bytes += self.program.result_bytes(change.row());
         let number = 2 * self.changes.len();
         self.rows.extend(change.before.take().map(|row| (number, row)));
         self.rows.extend(change.after.take().map(|row| (number + 1, row)));

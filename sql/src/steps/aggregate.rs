@@ -147,7 +147,10 @@ impl Planner<'_> {
         }
 
         let result = self.add_column(label, result_type.clone(), Role::Plain);
-        self.columns[result].is_sum = matches!(function, Aggregate::Sum | Aggregate::Average);
+        let is_exact_spread =
+            matches!(function, Aggregate::Spread { .. }) && !result_type.is_floating();
+        self.columns[result].is_sum =
+            is_exact_spread || matches!(function, Aggregate::Sum | Aggregate::Average);
         self.columns[result].origin = self.origin_of(&argument);
         self.columns[result].origin.push(level(input.level + 1));
         let call = Call {
