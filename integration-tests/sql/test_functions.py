@@ -5,7 +5,7 @@ import re
 import unittest
 from collections.abc import Callable
 
-from engines import HERE, Flink, answer, applied, counted, files, folder, run, saved
+from engines import HERE, Flink, answer, applied, attempt, counted, files, folder, run, saved
 
 ANSWERS = HERE / "answers-of-flink.json"
 COLUMNS = "k INT, i INT, z INT, n INT, d DOUBLE, m DECIMAL(10, 2), s STRING, e STRING, j STRING, t TIMESTAMP(3)"
@@ -48,6 +48,54 @@ class Functions(unittest.TestCase):
         query = """SELECT CAST('2024-01-01T10:00:00,5' AS TIMESTAMP),
             TIMESTAMP '2024-01-01 10:00:00.123' = '2024-01-01 10:00:00.123456'"""
         self.assertEqual(answer(query), counted([["2024-01-01 10:00:00.500", False]]))
+
+    def test_the_listed_differences_from_flink(self) -> None:
+        for expression, result in {
+            "TO_TIMESTAMP('5.1.2024  9:05', 'dd.MM.yyyy HH:mm')": "2024-01-05 09:05:00",
+            "TO_TIMESTAMP('31 jan 2024 13:20', 'dd MMM yyyy hh:mm')": "2024-01-31 13:20:00",
+            "TO_TIMESTAMP('2024-01-31T10:20:30', 'dd.MM.yyyy')": "2024-01-31 10:20:30",
+            "TO_TIMESTAMP('2024-01-31T10:20:30+02:00')": "2024-01-31 08:20:30",
+            "TO_TIMESTAMP('30.02.2024', 'dd.MM.yyyy')": None,
+            "TO_DATE('05.01.75', 'dd.MM.yyyy')": None,
+            "UNIX_TIMESTAMP('x')": None,
+            "TIMESTAMPDIFF(MILLISECOND, TIMESTAMP '2024-01-31 10:20:30', TIMESTAMP '2024-01-31 10:20:31.5')": 1500,
+            "TIMESTAMPADD(MICROSECOND, 7, DATE '2024-01-31')": "2024-01-31 00:00:00.000007",
+            "DATE '2024-01-31' - INTERVAL '1' HOUR": "2024-01-30 23:00:00",
+            "REGEXP('a' || CHR(10), 'a$')": False,
+            "TRUE = 'true' AND 'no' = FALSE": True,
+        }.items():
+            self.assertEqual(answer(f"SELECT {expression}"), counted([[result]]), expression)
+
+    def test_words_of_other_dialects_are_names(self) -> None:
+        query = "SELECT top, sample.top + 1 sort, 2 output FROM (SELECT 1 top) sample WHERE top IN (1) ORDER BY top"
+        self.assertEqual(answer(query), counted([[1, 2, 2]]))
+
+    def test_a_multiple_of_an_interval_can_be_a_window(self) -> None:
+        windows = "TUMBLE(TABLE e, DESCRIPTOR(t), 2 * INTERVAL '0:45' HOUR TO MINUTE)"
+        script = f"CREATE VIEW e AS SELECT TO_TIMESTAMP_LTZ(0, 0) AS t; SELECT window_end FROM {windows}"
+        self.assertEqual(answer(script), counted([["1970-01-01 01:30:00"]]))
+
+    def test_wrong_forms_get_advice(self) -> None:
+        nested = "1"
+        for _ in range(30):
+            nested = f"CASE n WHEN 1, 2, 3 THEN {nested} END"
+
+        for expression, words in {
+            "DATE_FORMAT(t, 'yyyy VV')": "'VV' is not supported in the pattern",
+            "DATE_FORMAT(t, 'yyyy]')": "has a ']' without a '['",
+            "TO_TIMESTAMP_LTZ(n, 10)": "a literal from 0 to 9",
+            "t + INTERVAL '1:60' HOUR TO MINUTE": "expected a text such as '1:02'",
+            "t + INTERVAL '1' MINUTE TO HOUR": "expected YEAR TO MONTH, or",
+            "n * INTERVAL '1' SECOND": "add a multiple to a time",
+            "t + 1.5 * INTERVAL '1' SECOND": "takes (time, integer)",
+            "t + 9000000000 * INTERVAL '1' DAY": "the INTERVAL is too long",
+            "t + n * 9000000000 * INTERVAL '1' DAY": "not in the years 0 to 9999",
+            "(n > 1) = 'maybe'": "'maybe' is not a valid BOOLEAN",
+            "FROM_BASE64('Y')": "'Y' is not a valid BYTES",
+            nested: "write CASE WHEN value IN (..) THEN",
+        }.items():
+            with self.subTest(expression[:60]):
+                self.assertIn(words, attempt(f"SELECT {expression} FROM (VALUES (1, TO_TIMESTAMP_LTZ(0, 0))) v (n, t)").stderr)
 
 
 if __name__ == "__main__":

@@ -120,6 +120,7 @@ impl Statement {
                 statement.tokens.push(token.clone());
             }
         }
+        dialect::free_names(&mut statement.tokens);
         Statement { text: statement.text.trim().to_owned(), ..statement }
     }
 

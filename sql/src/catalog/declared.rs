@@ -1,8 +1,11 @@
 //! Tells the planner the names and result types of functions. It never calls them.
 
+mod multiples;
+
 use crate::calc::compile::position_of;
 use crate::functions::aggregates::Aggregate;
 use crate::functions::markers::{ONLY_WITH_OVER, ROW_NUMBER};
+use crate::functions::time::SHIFT;
 use crate::functions::typed::Typed;
 use crate::functions::{Binder, Functions, operators};
 use crate::problem::{PlanResult, refuse};
@@ -14,7 +17,7 @@ use datafusion_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr};
 use datafusion_expr::{
     Accumulator, AggregateUDF, AggregateUDFImpl, ColumnarValue, Expr, ExprSchemable, Operator,
     PartitionEvaluator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
-    TypeSignature, Volatility, WindowUDF, WindowUDFImpl, lit,
+    TypeSignature, Volatility, WindowUDF, WindowUDFImpl, cast, lit,
 };
 use datafusion_sql::sqlparser::ast::BinaryOperator;
 use std::hash::{Hash, Hasher};
@@ -42,9 +45,10 @@ pub fn with_over(name: &str) -> Option<Arc<WindowUDF>> {
 }
 
 pub fn planner() -> Arc<dyn ExprPlanner> {
-    Arc::new(Planner {
-        field: scalar(&Functions::built_in(None), "field").expect("it is built in"),
-    })
+    let functions = Functions::built_in(None);
+    let [field, shift] =
+        ["field", SHIFT].map(|name| scalar(&functions, name).expect("it is built in"));
+    Arc::new(Planner { field, shift })
 }
 
 fn stand_in(literal: Option<&ScalarValue>, data_type: &DataType) -> Typed {
@@ -168,6 +172,7 @@ impl WindowUDFImpl for WithOver {
 #[derive(Debug)]
 struct Planner {
     field: Arc<ScalarUDF>,
+    shift: Arc<ScalarUDF>,
 }
 
 impl ExprPlanner for Planner {
@@ -186,7 +191,7 @@ impl ExprPlanner for Planner {
     /// Checks the operands first, so that a wrong type is reported in SQL's words.
     fn plan_binary_op(
         &self,
-        operation: RawBinaryExpr,
+        mut operation: RawBinaryExpr,
         schema: &DFSchema,
     ) -> Result<PlannerResult<RawBinaryExpr>> {
         let operator = match operation.op {
@@ -203,13 +208,29 @@ impl ExprPlanner for Planner {
             _ => Operator::Eq,
         };
 
+        if let Some(planned) = multiples::plan(&operation, schema, &self.shift)? {
+            return Ok(PlannerResult::Planned(planned));
+        }
+
         let sides = [&operation.left, &operation.right];
         if let [Ok(left), Ok(right)] =
             sides.map(|side| side.get_type(schema).map(|found| stand_in(side.as_literal(), &found)))
         {
+            let found = [left.data_type.clone(), right.data_type.clone()];
             operators::binary(left, operator, right).map_err(|problem| {
                 problem.at(sides.into_iter().find_map(position_of)).near(&operation.op.to_string())
             })?;
+
+            // DataFusion finds no type for a condition that is compared with a text.
+            match found {
+                [DataType::Boolean, DataType::Utf8] => {
+                    operation.right = cast(operation.right, DataType::Boolean)
+                }
+                [DataType::Utf8, DataType::Boolean] => {
+                    operation.left = cast(operation.left, DataType::Boolean)
+                }
+                _ => {}
+            }
         }
         Ok(PlannerResult::Original(operation))
     }

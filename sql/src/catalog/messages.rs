@@ -44,7 +44,7 @@ const TRANSLATIONS: [(&str, &str, &str); 16] = [
     (
         "nterval",
         "INTERVAL",
-        "invalid INTERVAL: expected a number and one unit, as in INTERVAL '5' MINUTE",
+        "invalid INTERVAL: expected a number and one unit, as in INTERVAL '5' MINUTE; add a multiple to a time, as in t + n * INTERVAL '1' MINUTE",
     ),
     ("Inconsistent data", "VALUES", "the rows of VALUES differ in their lengths or types"),
     ("column alias", "AS", "the alias has another number of columns than its table"),

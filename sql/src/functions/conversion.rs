@@ -54,7 +54,7 @@ fn digits_of_timestamp(arguments: &[Typed]) -> u64 {
     }
 }
 
-fn try_cast(value: Typed, target: &DataType) -> PlanResult<Typed> {
+pub fn try_cast(value: Typed, target: &DataType) -> PlanResult<Typed> {
     let from = value.data_type.clone();
     let to = target.clone();
     check_cast(&from, &to)?;

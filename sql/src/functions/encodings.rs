@@ -6,8 +6,17 @@ use super::{Functions, constant};
 use crate::problem::{PlanResult, Problem, refuse};
 use crate::row::{Value, ValueResult, text};
 use arrow::datatypes::DataType::{Binary, Int64, Utf8};
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
+
+/// As in Java, the padding may be missing, and the bits after the last byte don't count.
+const LENIENT_BASE64: GeneralPurpose = GeneralPurpose::new(
+    &base64::alphabet::STANDARD,
+    GeneralPurposeConfig::new()
+        .with_decode_padding_mode(DecodePaddingMode::Indifferent)
+        .with_decode_allow_trailing_bits(true),
+);
 
 #[derive(Clone, Copy)]
 enum Charset {
@@ -53,7 +62,11 @@ pub fn register(functions: &mut Functions) {
         Ok(BASE64_STANDARD.encode(values[0].bytes()).into())
     });
     functions.add_strict("from_base64(text)", Utf8, |values| {
-        Ok(String::from_utf8_lossy(text::parse(values[0].text(), &Binary)?.bytes()).as_ref().into())
+        let bytes = match LENIENT_BASE64.decode(values[0].text().trim_ascii()) {
+            Ok(bytes) => bytes[..].into(),
+            Err(_) => text::parse(values[0].text(), &Binary)?,
+        };
+        Ok(String::from_utf8_lossy(bytes.bytes()).as_ref().into())
     });
 
     functions.add_strict(

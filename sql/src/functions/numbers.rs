@@ -101,7 +101,7 @@ impl Rounding {
 
 fn round_either(arguments: Vec<Typed>, rounding: Rounding) -> PlanResult<Typed> {
     match (&arguments[0].data_type, arguments.len()) {
-        (DataType::Timestamp(..) | DataType::Date32, 2) => {
+        (DataType::Timestamp(..) | DataType::Date32 | DataType::Time32(_), 2) => {
             time::round(arguments, rounding == Rounding::Up)
         }
         (number, 1) if number.is_numeric() || number.is_null() => round(arguments, rounding),

@@ -19,7 +19,7 @@ pub fn binary(left: Typed, operator: Operator, right: Typed) -> PlanResult<Typed
         Lt | LtEq | Gt | GtEq => {
             compare(unify(text_as_number(with_numbers(vec![left, right])?)?)?, operator)
         }
-        _ => compare(unify(with_numbers(vec![left, right])?)?, operator),
+        _ => compare(unify(with_flags(with_numbers(vec![left, right])?)?)?, operator),
     }
 }
 
@@ -51,6 +51,16 @@ fn with_numbers(values: Vec<Typed>) -> PlanResult<Vec<Typed>> {
         Some(ScalarValue::Utf8(Some(text))) if has_integer && text.parse::<i64>().is_ok() => {
             value.cast(&DataType::Int64)
         }
+        _ => Ok(value),
+    };
+    values.into_iter().map(convert).collect()
+}
+
+/// Reads a text such as `'true'` as a condition if it is compared with one.
+fn with_flags(values: Vec<Typed>) -> PlanResult<Vec<Typed>> {
+    let has_flag = values.iter().any(|value| value.data_type == DataType::Boolean);
+    let convert = |value: Typed| match value.data_type {
+        DataType::Utf8 if has_flag => value.cast(&DataType::Boolean),
         _ => Ok(value),
     };
     values.into_iter().map(convert).collect()
@@ -156,7 +166,10 @@ fn arithmetic(left: Typed, operator: Operator, right: Typed) -> PlanResult<Typed
         (one, _, other)
             if [one, other].iter().all(|operand| operand.is_numeric() || operand.is_null()) => {}
         (one, _, other) => {
-            let advice = if one.is_temporal() || other.is_temporal() {
+            let is_interval = |operand: &DataType| matches!(operand, DataType::Interval(_));
+            let advice = if is_interval(one) || is_interval(other) {
+                "add each INTERVAL to a time, as in t + n * INTERVAL '1' SECOND, or use TIMESTAMPADD"
+            } else if one.is_temporal() || other.is_temporal() {
                 "add an INTERVAL, or use TIMESTAMPADD or TIMESTAMPDIFF"
             } else {
                 "convert text with CAST, or join texts with ||"
@@ -178,7 +191,7 @@ fn arithmetic(left: Typed, operator: Operator, right: Typed) -> PlanResult<Typed
 }
 
 /// Returns the type of a time to which an interval is added. It is fine enough for both.
-fn type_after(time: &DataType, interval: &Typed) -> DataType {
+pub fn type_after(time: &DataType, interval: &Typed) -> DataType {
     let needed = match interval.constant {
         Some(ScalarValue::IntervalMonthDayNano(Some(span))) => match span.nanoseconds {
             0 => return time.clone(),
@@ -300,7 +313,7 @@ pub fn is(value: Typed, truth: bool) -> PlanResult<Typed> {
 
 /// Looks for the first value among the others. `inputs` has the columns that they read.
 pub fn is_in(values: Vec<Typed>, inputs: &Schema) -> PlanResult<Typed> {
-    let values = comparable(with_numbers(values)?)?;
+    let values = comparable(with_flags(with_numbers(values)?)?)?;
     let list = values[1..].iter().map(|item| item.physical.clone()).collect();
     let search = physical::in_list(values[0].physical.clone(), list, &false, inputs)?;
     let is_found = Typed::node(search, &values, DataType::Boolean)?;

@@ -7,7 +7,7 @@ use crate::problem::{PlanResult, Problem};
 use crate::row::{Value, ValueResult, types};
 use arrow::datatypes::DataType::{self, Boolean, Int32, Utf8};
 use datafusion_physical_expr::expressions::LikeExpr;
-use regex::Regex;
+use regex::{Match, Regex};
 use std::sync::Arc;
 
 pub fn register(functions: &mut Functions) {
@@ -28,7 +28,7 @@ pub fn register(functions: &mut Functions) {
     });
     functions.add("regexp_count(text, text)", |arguments| {
         with_regex(arguments, Int32, |regex, values| {
-            Ok(Value::Int(regex.find_iter(values[0].text()).count() as i64))
+            Ok(Value::Int(matches(regex, values[0].text()).count() as i64))
         })
     });
     functions.add("regexp_instr(text, text)", |arguments| {
@@ -162,6 +162,15 @@ fn java_escape(text: &str) -> (String, usize) {
     }
 }
 
+/// Iterates over all matches. As in Java, an empty one may directly follow another.
+fn matches<'a>(regex: &Regex, text: &'a str) -> impl Iterator<Item = Match<'a>> {
+    std::iter::successors(regex.find(text), move |last| {
+        let skipped =
+            if last.is_empty() { text[last.end()..].chars().next()?.len_utf8() } else { 0 };
+        regex.find_at(text, last.end() + skipped)
+    })
+}
+
 fn extract(regex: &Regex, values: &[Value]) -> ValueResult {
     let group = values.get(2).map_or(0, Value::int);
     let found =
@@ -171,19 +180,24 @@ fn extract(regex: &Regex, values: &[Value]) -> ValueResult {
 
 fn extract_all(regex: &Regex, values: &[Value]) -> ValueResult {
     let group = usize::try_from(values.get(2).map_or(1, Value::int)).unwrap_or(usize::MAX);
-    let found = regex
-        .captures_iter(values[0].text())
-        .map(|groups| groups.get(group).map(|found| found.as_str()).into());
+    let text = values[0].text();
+    let found = matches(regex, text).map(|whole| {
+        let found = regex.captures_at(text, whole.start()).and_then(|groups| groups.get(group));
+        found.map(|found| found.as_str()).into()
+    });
     Ok((group < regex.captures_len()).then(|| Value::list(found)).into())
 }
 
 /// Replaces all matches. As in Flink, `$1` in the replacement is plain text.
 fn replace(regex: &Regex, values: &[Value]) -> ValueResult {
+    let (text, replacement) = (values[0].text(), values[2].text());
     let mut result = String::new();
-    for (index, part) in regex.split(values[0].text()).enumerate() {
-        let replacement = if index == 0 { "" } else { values[2].text() };
-        check_length(result.len() + replacement.len() + part.len())?;
-        result.extend([replacement, part]);
+    let mut end = 0;
+    for found in matches(regex, text) {
+        check_length(result.len() + found.start() - end + replacement.len())?;
+        result.extend([&text[end..found.start()], replacement]);
+        end = found.end();
     }
-    Ok(result.into())
+    check_length(result.len() + text.len() - end)?;
+    Ok((result + &text[end..]).into())
 }

@@ -5,7 +5,7 @@ use super::typed::Typed;
 use super::{Functions, constant};
 use crate::problem::{PlanResult, refuse};
 use crate::row::text::{self, Style};
-use crate::row::{Value, decimal};
+use crate::row::{Value, decimal, time};
 use arrow::datatypes::DataType;
 use regex::Regex;
 
@@ -42,6 +42,7 @@ fn printf(arguments: Vec<Typed>) -> PlanResult<Typed> {
     let types: Vec<_> = arguments.iter().map(|argument| argument.data_type.clone()).collect();
 
     Typed::by_row(arguments, DataType::Utf8, move |values| {
+        values.iter().zip(&types).try_for_each(|(value, of)| time::check_all(value, of))?;
         let mut unused = values.iter().zip(&types).skip(1);
         let mut parts = texts[..1].to_vec();
         for (conversion, text) in conversions.iter().zip(&texts[1..]) {

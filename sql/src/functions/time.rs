@@ -1,14 +1,17 @@
 //! Functions of the calendar.
 
-use super::operators::{binary, unify};
+use super::operators::{binary, type_after, unify};
 use super::typed::Typed;
-use super::{Functions, constant};
+use super::{Functions, constant, convert_arguments};
 use crate::problem::{PlanResult, Problem, refuse};
-use crate::row::time::{DAY_MICROS, SECOND_MICROS, checked, floor, to_civil, to_micros};
-use crate::row::types::TIMESTAMP;
+use crate::row::time::{
+    DAY_MICROS, SECOND_MICROS, checked, floor, resolution, to_civil, to_micros,
+};
+use crate::row::types::{self, FINE_TIMESTAMP, TIME, TIMESTAMP};
 use crate::row::zones::{self, LocalZone};
 use crate::row::{Value, ValueResult};
 use arrow::datatypes::DataType;
+use datafusion_common::ScalarValue;
 use datafusion_expr::Operator;
 use jiff::Span;
 use jiff::civil::DateTime;
@@ -16,7 +19,7 @@ use jiff::civil::DateTime;
 /// A name for `EXTRACT`, the function that is short for it, and its value.
 type Part = (&'static str, &'static str, fn(DateTime) -> i64);
 
-const PARTS: [Part; 15] = [
+const PARTS: [Part; 19] = [
     ("YEAR", "year", |time| time.year().into()),
     ("QUARTER", "quarter", |time| (i64::from(time.month()) + 2) / 3),
     ("MONTH", "month", |time| time.month().into()),
@@ -31,6 +34,10 @@ const PARTS: [Part; 15] = [
     ("ISOYEAR", "", |time| time.date().iso_week_date().year().into()),
     ("MILLISECOND", "", |time| time.millisecond().into()),
     ("MICROSECOND", "", |time| i64::from(time.subsec_nanosecond()) / 1000),
+    ("NANOSECOND", "", |time| time.subsec_nanosecond().into()),
+    ("DECADE", "", |time| i64::from(time.year()) / 10),
+    ("CENTURY", "", |time| (i64::from(time.year()) + 99) / 100),
+    ("MILLENNIUM", "", |time| (i64::from(time.year()) + 999) / 1000),
     ("EPOCH", "", |time| to_micros(time) / SECOND_MICROS),
 ];
 
@@ -41,7 +48,10 @@ enum Unit {
     Months(i64),
 }
 
-const UNITS: [(&str, Unit); 8] = [
+const UNITS: [(&str, Unit); 13] = [
+    ("MILLENNIUM", Unit::Months(12_000)),
+    ("CENTURY", Unit::Months(1200)),
+    ("DECADE", Unit::Months(120)),
     ("YEAR", Unit::Months(12)),
     ("QUARTER", Unit::Months(3)),
     ("MONTH", Unit::Months(1)),
@@ -50,7 +60,12 @@ const UNITS: [(&str, Unit); 8] = [
     ("HOUR", Unit::Micros(3600 * SECOND_MICROS)),
     ("MINUTE", Unit::Micros(60 * SECOND_MICROS)),
     ("SECOND", Unit::Micros(SECOND_MICROS)),
+    ("MILLISECOND", Unit::Micros(1000)),
+    ("MICROSECOND", Unit::Micros(1)),
 ];
+
+/// The function for `time + count * INTERVAL ..`.
+pub const SHIFT: &str = "$shift";
 
 pub fn register(functions: &mut Functions) {
     functions.add("extract(text, time)", |arguments| {
@@ -61,12 +76,17 @@ pub fn register(functions: &mut Functions) {
     }
 
     functions.add("timestampadd(text, integer, time)", add);
-    functions.add("timestampdiff(text, timestamp, timestamp)", |arguments| {
+    functions.add("timestampdiff(text, value, value)", |mut arguments| {
+        if arguments[1..].iter().any(|time| time.data_type != TIME) {
+            arguments =
+                convert_arguments("TIMESTAMPDIFF", "text, timestamp, timestamp", &arguments)?;
+        }
         let unit = Unit::of(&arguments[0])?;
         Typed::strict(unify(arguments[1..].to_vec())?, DataType::Int64, move |values| {
             unit.between(values[0].micros(), values[1].micros()).map(Value::Int)
         })
     });
+    functions.add(&format!("{SHIFT}(any, any, any)"), shift);
     functions.add("$overlaps(time, any, time, any)", overlaps);
 }
 
@@ -100,13 +120,54 @@ fn extract(name: &str, time: &Typed) -> PlanResult<Typed> {
 fn add(arguments: Vec<Typed>) -> PlanResult<Typed> {
     let unit = Unit::of(&arguments[0])?;
     let result = match (&arguments[2].data_type, unit) {
-        (DataType::Time32(_), _) => refuse!("TIMESTAMPADD takes a DATE or a TIMESTAMP, not a TIME"),
+        (DataType::Time32(_), _) => {
+            return Typed::strict(arguments, TIME, move |values| {
+                Ok(unit.add_to_time_of_day(&values[2], values[1].int()))
+            });
+        }
         (DataType::Date32, Unit::Months(_) | Unit::Micros(DAY_MICROS..)) => DataType::Date32,
+        (time, Unit::Micros(1)) => zones::with(&FINE_TIMESTAMP, zones::of(time)),
+        (time, Unit::Micros(1000)) => types::common(time, &TIMESTAMP).unwrap_or(TIMESTAMP),
         (timestamp @ DataType::Timestamp(..), _) => timestamp.clone(),
         _ => TIMESTAMP,
     };
     Typed::strict(arguments, result, move |values| {
         unit.add(values[2].micros(), values[1].int()).map(Value::time)
+    })
+}
+
+/// Takes a time, a count and a literal interval. Like any sum, the result may be beyond the calendar as long as nothing shows it.
+fn shift(mut arguments: Vec<Typed>) -> PlanResult<Typed> {
+    /// The microseconds of 146,000 years, which leave room for further sums.
+    const MAX_MICROS: u64 = 1 << 62;
+
+    let interval = arguments.remove(2);
+    let Some(ScalarValue::IntervalMonthDayNano(Some(span))) = interval.constant else {
+        refuse!("the INTERVAL must be a literal; use TIMESTAMPADD");
+    };
+    let unit = match span.months {
+        0 => Unit::Micros(
+            i64::from(span.days).saturating_mul(DAY_MICROS).saturating_add(span.nanoseconds / 1000),
+        ),
+        months if span.days == 0 && span.nanoseconds == 0 => Unit::Months(months.into()),
+        _ => refuse!("an INTERVAL has either months or a fixed length; add each part on its own"),
+    };
+
+    let arguments = convert_arguments("time + n * INTERVAL", "time, integer", &arguments)?;
+    if arguments[0].data_type == TIME {
+        return Typed::strict(arguments, TIME, move |values| {
+            Ok(unit.add_to_time_of_day(&values[0], values[1].int()))
+        });
+    }
+
+    let result = type_after(&arguments[0].data_type, &interval);
+    Typed::strict(arguments, result, move |values| {
+        let (time, count) = (values[0].micros(), values[1].int());
+        let sum = match unit {
+            Unit::Micros(micros) => time.saturating_add(count.saturating_mul(micros)),
+            Unit::Months(_) => unit.add(time, count)?,
+        };
+        if sum.unsigned_abs() < MAX_MICROS { Ok(sum) } else { checked(sum) }.map(Value::time)
     })
 }
 
@@ -119,11 +180,17 @@ pub fn round(arguments: Vec<Typed>, is_upward: bool) -> PlanResult<Typed> {
     }
 
     let zone = zones::of(&result);
+    let is_time_of_day = result == TIME;
+    if is_time_of_day && !matches!(unit, Unit::Micros(..DAY_MICROS)) {
+        refuse!("a TIME has no date; round it to HOUR or a smaller unit");
+    }
+
     Typed::strict(arguments, result, move |values| {
         let time = zones::to_local(&values[0], zone).micros();
         let start = unit.floor(time)?;
         let rounded = if is_upward && start < time { unit.add(start, 1)? } else { checked(start)? };
         Ok(match unit {
+            _ if is_time_of_day => Value::time(rounded % DAY_MICROS),
             // Within an hour that the clocks repeat, it stays on its side of the change.
             Unit::Micros(..DAY_MICROS) => Value::time(rounded - time + values[0].micros()),
             _ => zones::to_instant(&Value::time(rounded), zone),
@@ -131,22 +198,40 @@ pub fn round(arguments: Vec<Typed>, is_upward: bool) -> PlanResult<Typed> {
     })
 }
 
+/// Converts a count since 1970. Its precision is the number of digits that belong to the fraction of a second.
 pub fn from_number(arguments: Vec<Typed>, zone: LocalZone) -> PlanResult<Typed> {
-    let factor = match arguments.get(1).map(Typed::value) {
-        None | Some(Some(Value::Int(3))) => 1.0,
-        Some(Some(Value::Int(0))) => 1000.0,
-        _ => refuse!("the precision of TO_TIMESTAMP_LTZ is 0 for seconds, or 3 for milliseconds"),
+    let precision = match arguments.get(1).map(Typed::value) {
+        None => 3,
+        Some(Some(Value::Int(digits @ 0..=9))) => digits as i32,
+        _ => refuse!(
+            "the precision of TO_TIMESTAMP_LTZ is a literal from 0 to 9, such as 0 for seconds or 3 for milliseconds"
+        ),
     };
-    Typed::strict(arguments, zones::with(&TIMESTAMP, zone), move |values| {
-        let millis = (values[0].float() * factor) as i64;
-        Ok(checked(millis.saturating_mul(1000)).ok().map(Value::time).into())
+    let (result, kept) = if precision > 3 { (FINE_TIMESTAMP, 6) } else { (TIMESTAMP, 3) };
+    let factor = 10_i64.pow(precision.abs_diff(kept));
+
+    // A float has too few digits for nanoseconds.
+    let kind =
+        if arguments[0].data_type.is_integer() { DataType::Int64 } else { DataType::Float64 };
+    let count = arguments[0].clone().cast(&kind)?;
+    Typed::strict(vec![count], zones::with(&result, zone), move |values| {
+        let units = match values[0] {
+            Value::Int(count) if precision > kept => count.div_euclid(factor),
+            Value::Int(count) => count.saturating_mul(factor),
+            _ if precision > kept => (values[0].float() / factor as f64) as i64,
+            _ => (values[0].float() * factor as f64) as i64,
+        };
+        let micros = units.saturating_mul(resolution(&result));
+        Ok(checked(micros).ok().map(Value::time).into())
     })
 }
 
 impl Unit {
     fn of(argument: &Typed) -> PlanResult<Self> {
         let name = constant(argument, "the unit")?;
-        let found = UNITS.into_iter().find(|(known, _)| known.eq_ignore_ascii_case(name.text()));
+        let word = name.text().to_uppercase();
+        let found =
+            UNITS.into_iter().find(|(known, _)| *known == word.trim_start_matches("SQL_TSI_"));
         found
             .map(|(_, unit)| unit)
             .ok_or_else(|| Problem::unknown("unit", name.text(), UNITS.map(|(name, _)| name)))
@@ -165,6 +250,13 @@ impl Unit {
         }
     }
 
+    /// The clock starts again at midnight.
+    fn add_to_time_of_day(self, time: &Value, count: i64) -> Value {
+        let Unit::Micros(micros) = self else { return time.clone() };
+        let sum = i128::from(time.micros()) + i128::from(count) * i128::from(micros);
+        Value::Time(sum.rem_euclid(DAY_MICROS.into()) as i64 / 1000)
+    }
+
     fn floor(self, time: i64) -> ValueResult<i64> {
         /// Flink's weeks begin on Sundays.
         const FIRST_SUNDAY: i64 = 3 * DAY_MICROS;
@@ -173,8 +265,12 @@ impl Unit {
             Unit::Micros(micros) => Ok(floor(time - FIRST_SUNDAY, micros) + FIRST_SUNDAY),
             Unit::Months(months) => {
                 let time = to_civil(time)?;
-                let month = floor(i64::from(time.month()) - 1, months) + 1;
-                Ok(to_micros(jiff::civil::date(time.year(), month as i8, 1).into()))
+                // Centuries and millennia begin with a year that ends in 1.
+                let origin = if months >= 1200 { 12 } else { 0 };
+                let since = 12 * i64::from(time.year()) + i64::from(time.month()) - 1;
+                let start = floor(since - origin, months) + origin;
+                let (year, month) = (start.div_euclid(12), start.rem_euclid(12) + 1);
+                Ok(to_micros(jiff::civil::date(year as i16, month as i8, 1).into()))
             }
         }
     }
@@ -182,7 +278,7 @@ impl Unit {
     /// Counts the whole units.
     fn between(self, from: i64, to: i64) -> ValueResult<i64> {
         match self {
-            Unit::Micros(micros) => Ok((to - from) / micros),
+            Unit::Micros(micros) => Ok(to.saturating_sub(from) / micros),
             Unit::Months(_) if to < from => Ok(-self.between(to, from)?),
             Unit::Months(months) => {
                 let month_of = |time| {

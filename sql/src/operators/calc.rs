@@ -7,8 +7,8 @@ use crate::calc::{BATCH_ROWS, Failure, Numbered, Program};
 use crate::functions::typed::references::MAX_BATCH_BYTES;
 use crate::row::view::RowView;
 use crate::row::zones::LocalZone;
-use crate::row::{Row, RowChange, Value};
-use arrow::datatypes::Fields;
+use crate::row::{Row, RowChange, Value, time};
+use arrow::datatypes::{Field, Fields};
 use std::sync::Arc;
 use tidegate::operator::{Operator, Progress, RecordTap, Signal, SplitTracker, StateVisitor};
 use tidegate::prelude::*;
@@ -81,6 +81,8 @@ pub struct Calc {
     pub required: Vec<(usize, String)>,
     /// A row that lacks one of them is no error.
     pub drops_incomplete_rows: bool,
+    /// Columns whose times must be in the calendar, with their names and the types in which they are shown.
+    pub dated: Vec<(usize, Field)>,
     pub repeats: Repeats,
     pub fine_times: Option<FineTimes>,
     /// Its rows leave the query, so unknown values become `NULL`.
@@ -127,6 +129,7 @@ impl Calc {
             time,
             required: Vec::new(),
             drops_incomplete_rows: false,
+            dated: Vec::new(),
             repeats: Repeats::default(),
             fine_times: None,
             is_last: false,
@@ -151,6 +154,12 @@ impl Calc {
     pub fn show_as(&mut self, result: &Fields) {
         self.view.columns = self.columns[..self.keys].iter().chain(result).cloned().collect();
         self.view.skipped = self.keys;
+    }
+
+    /// Makes it an error of a row if one of the result's columns has a time beyond the calendar.
+    pub fn require_calendar(&mut self, result: &Fields) {
+        let columns = (self.keys..).zip(result.iter().map(|column| Field::clone(column)));
+        self.dated = columns.filter(|(_, column)| time::has_dates(column.data_type())).collect();
     }
 
     /// Returns the place of the event time in its rows.
@@ -252,6 +261,9 @@ impl Calc {
         if !self.required.is_empty() {
             self.check_required(&mut change)?;
         }
+        if !self.dated.is_empty() {
+            self.check_dates(&mut change)?;
+        }
         self.rejects.log.accept(change.after.is_some().into());
         if self.changes_nothing(&change) {
             return Ok(());
@@ -296,6 +308,23 @@ impl Calc {
             Some((_, name)) => self.reject(change, format!("the column '{name}' can't be NULL")),
             None => Ok(()),
         }
+    }
+
+    /// Removes the versions with a time beyond the calendar, and rejects a new one.
+    fn check_dates(&mut self, change: &mut RowChange) -> Result {
+        let fault_of = |row: &Row| {
+            self.dated.iter().find_map(|(index, column)| {
+                let reason = time::check_all(&row[*index], column.data_type()).err()?;
+                Some(format!("could not compute the column '{}': {reason}", column.name()))
+            })
+        };
+
+        change.before.take_if(|row| fault_of(row).is_some());
+        change
+            .after
+            .as_ref()
+            .and_then(fault_of)
+            .map_or(Ok(()), |reason| self.reject(change, reason))
     }
 
     #[inline]

@@ -5,10 +5,11 @@ use super::{MAX_PARTS, expect, is_word, json, position, take, too_deep, types};
 use crate::problem::{PlanResult, Problem};
 use crate::row::types::name;
 use crate::row::zones::LocalZone;
-use datafusion_sql::sqlparser::ast::{Expr, Value, visit_expressions};
+use datafusion_sql::sqlparser::ast::{CaseWhen, Expr, TrimWhereField, Value, visit_expressions};
 use datafusion_sql::sqlparser::dialect::Dialect;
+use datafusion_sql::sqlparser::keywords::Keyword;
 use datafusion_sql::sqlparser::parser::{IsOptional, Parser, ParserError};
-use datafusion_sql::sqlparser::tokenizer::Token;
+use datafusion_sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use std::cell::{Cell, OnceCell};
 use std::ops::ControlFlow;
 
@@ -37,6 +38,42 @@ impl Flink {
         self.problem.get_or_init(|| problem);
         self.attempts_left.set(0);
         ParserError::RecursionLimitExceeded
+    }
+
+    /// Reads what follows `CASE subject WHEN`. Each value of a list such as `WHEN 1, 2` gets its own branch.
+    fn case(&self, parser: &mut Parser<'_>, start: TokenWithSpan, subject: Expr) -> Parsed {
+        let mut conditions = Vec::new();
+        while conditions.is_empty() || take(parser, "WHEN") {
+            let values = parser.parse_comma_separated(Parser::parse_expr)?;
+            expect(parser, "THEN")?;
+            let result = parser.parse_expr()?;
+
+            // Lists inside of results would multiply their copies.
+            let mut copies = 0;
+            let _ = visit_expressions(&result, |_| {
+                copies += values.len() - 1;
+                ControlFlow::<()>::Continue(())
+            });
+            let Some(attempts_left) = self.attempts_left.get().checked_sub(copies) else {
+                let problem = Problem::new(
+                    "the lists after WHEN repeat too many results; write CASE WHEN value IN (..) THEN",
+                );
+                return Err(self.stop(problem.at(position(start.span))));
+            };
+            self.attempts_left.set(attempts_left);
+
+            let branch = |condition| CaseWhen { condition, result: result.clone() };
+            conditions.extend(values.into_iter().map(branch));
+        }
+
+        let else_result = take(parser, "ELSE").then(|| parser.parse_expr()).transpose()?;
+        Ok(Expr::Case {
+            case_token: start.into(),
+            end_token: parser.expect_keyword(Keyword::END)?.into(),
+            operand: Some(subject.into()),
+            conditions,
+            else_result: else_result.map(Box::new),
+        })
     }
 }
 
@@ -92,6 +129,17 @@ impl Dialect for Flink {
         }
         if second.token == Token::LBracket && take(parser, "MAP") {
             return Some(map(parser));
+        }
+        if is_word(&first.token, "TRIM")
+            && let Some(side) = take_trim_without_characters(parser)
+        {
+            return Some(trim(parser, side));
+        }
+        if is_word(&first.token, "CASE")
+            && !is_word(&second.token, "WHEN")
+            && let Some(subject) = parser.maybe_parse(case_subject).transpose()
+        {
+            return Some(subject.and_then(|subject| self.case(parser, first, subject)));
         }
         if is_word(&first.token, "FROM") {
             // The parser would take it for the name of a column.
@@ -162,6 +210,54 @@ fn cast(parser: &mut Parser<'_>, function: &str, zone: LocalZone) -> PlanResult<
     arguments.extend(declared.length.map(number));
     arguments.extend(declared.is_padded.then(|| Expr::value(Value::Boolean(true))));
     Ok(call(function, arguments))
+}
+
+fn case_subject(parser: &mut Parser<'_>) -> Parsed {
+    expect(parser, "CASE")?;
+    let subject = parser.parse_expr()?;
+    expect(parser, "WHEN").map(|()| subject)
+}
+
+/// Consumes `TRIM(LEADING FROM` or the like, and returns the side.
+fn take_trim_without_characters(parser: &mut Parser<'_>) -> Option<TrimWhereField> {
+    let [_, open, side, from] = parser.peek_tokens();
+    let sides = [
+        ("BOTH", TrimWhereField::Both),
+        ("LEADING", TrimWhereField::Leading),
+        ("TRAILING", TrimWhereField::Trailing),
+    ];
+    let (tokens, side) = match sides.into_iter().find(|(word, _)| is_word(&side, word)) {
+        _ if open != Token::LParen => return None,
+        Some((_, side)) if is_word(&from, "FROM") => (4, side),
+        None if is_word(&side, "FROM") => (3, TrimWhereField::Both),
+        _ => return None,
+    };
+    (0..tokens).for_each(|_| parser.advance_token());
+    Some(side)
+}
+
+fn trim(parser: &mut Parser<'_>, side: TrimWhereField) -> Parsed {
+    let expr = parser.parse_expr()?.into();
+    parser.expect_token(&Token::RParen)?;
+    Ok(Expr::Trim { expr, trim_where: Some(side), trim_what: None, trim_characters: None })
+}
+
+/// Makes plain names of the words that only other dialects of SQL reserve.
+pub fn free_names(tokens: &mut [TokenWithSpan]) {
+    use Keyword::*;
+
+    for index in 0..tokens.len() {
+        // Such a clause keeps its message, which says what to write instead.
+        let begins_clause = tokens.get(index + 1).is_some_and(|next| {
+            matches!(next.token, Token::Number(..) | Token::LParen) || is_word(&next.token, "BY")
+        });
+        if let Token::Word(word) = &mut tokens[index].token
+            && matches!(word.keyword, TOP | SORT | CLUSTER | FORMAT | OUTPUT | SAMPLE | SETTINGS)
+            && !begins_clause
+        {
+            word.keyword = NoKeyword;
+        }
+    }
 }
 
 /// Reads `[key, value, ..]`.

@@ -1,5 +1,7 @@
 //! Turns the special forms of expressions into plain calls, and refuses those that are not supported.
 
+mod intervals;
+
 use super::nodes::{
     argument, arguments_of, call, depth_of, name_of, not_if, number, text, values_of,
 };
@@ -31,11 +33,7 @@ pub fn rewrite(node: &mut Expr, functions: &[String], draws: &mut u64) -> PlanRe
             Ok(Some(call(&format!("${}", name_of(function)), arguments)))
         }
         Expr::Function(function) => rewrite_call(function, functions),
-        Expr::Interval(interval) => {
-            interval.leading_precision = None;
-            interval.fractional_seconds_precision = None;
-            Ok(None)
-        }
+        Expr::Interval(interval) => intervals::simplify(interval).map(|()| None),
         _ => check(node).and_then(|()| as_call(node)),
     };
 

@@ -31,7 +31,9 @@ pub fn is_possible(from: &DataType, to: &DataType) -> bool {
 pub fn cast(value: &Value, from: &DataType, to: &DataType) -> ValueResult {
     match (value, from, to) {
         _ if value.is_null() || from == to => Ok(value.clone()),
-        (_, _, Utf8) => Ok(text::show(value, from, Style::Cast).into()),
+        (_, _, Utf8) => {
+            time::check_all(value, from).map(|()| text::show(value, from, Style::Cast).into())
+        }
         (Value::Text(_), _, Binary) => Ok(value.bytes().into()),
         (Value::Text(text), ..) if to.is_integer() => text::parse(without_fraction(text), to),
         (Value::Text(text), ..) => text::parse(text, to),

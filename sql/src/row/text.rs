@@ -87,6 +87,7 @@ fn show_time(value: &Value, data_type: &DataType, style: Style) -> String {
     match data_type {
         DataType::Date32 => time.date().to_string(),
         DataType::Time32(_) => format!("{:.places$}", time.time()),
+        marked if zones::is_marked(marked) => format!("{} {:.places$}Z", time.date(), time.time()),
         _ => format!("{} {:.places$}", time.date(), time.time()),
     }
 }
@@ -126,7 +127,7 @@ pub fn parse(text: &str, data_type: &DataType) -> ValueResult {
         DataType::Float32 => word.parse::<f32>().ok().map(|number| f64::from(number).into()),
         DataType::Float64 => word.parse::<f64>().ok().map(Value::from),
         DataType::Timestamp(..) | DataType::Date32 => {
-            let zone = zones::of(data_type).filter(|_| !time::has_offset(word));
+            let zone = zones::of(data_type).filter(|_| time::without_offset(word).is_none());
             time::parse_leniently(word)
                 .map(|micros| zones::to_instant(&time::value_at(micros, data_type), zone))
         }

@@ -1,6 +1,6 @@
 //! Converts between the calendar and microseconds since 1970.
 
-use super::{Value, ValueResult};
+use super::{Value, ValueResult, zones};
 use arrow::datatypes::{DataType, TimeUnit};
 use jiff::SignedDuration;
 use jiff::civil::{self, DateTime};
@@ -20,6 +20,38 @@ pub fn checked(micros: i64) -> ValueResult<i64> {
         Ok(micros)
     } else {
         Err("the time is not in the years 0 to 9999".to_owned())
+    }
+}
+
+/// Returns `true` if a type has dates or timestamps, which a sum can move beyond the calendar.
+pub fn has_dates(data_type: &DataType) -> bool {
+    match data_type {
+        DataType::List(item) => has_dates(item.data_type()),
+        DataType::Struct(fields) => fields.iter().any(|field| has_dates(field.data_type())),
+        other => matches!(other, DataType::Date32 | DataType::Timestamp(..)),
+    }
+}
+
+/// Fails if a value has a time that no text can show. For a type with a zone, the local time counts.
+pub fn check_all(value: &Value, data_type: &DataType) -> ValueResult<()> {
+    match (value, data_type) {
+        (Value::Time(_) | Value::Micros(_), _) => {
+            // No zone is a day away from UTC, so most values need no offset.
+            let is_far_inside =
+                (RANGE.start + DAY_MICROS..RANGE.end - DAY_MICROS).contains(&value.micros());
+            if is_far_inside {
+                return Ok(());
+            }
+            checked(zones::to_local(value, zones::of(data_type)).micros()).map(drop)
+        }
+        (Value::List(items), DataType::List(item)) => {
+            items.iter().try_for_each(|value| check_all(value, item.data_type()))
+        }
+        (Value::List(items), DataType::Struct(fields)) => items
+            .iter()
+            .zip(fields)
+            .try_for_each(|(value, field)| check_all(value, field.data_type())),
+        _ => Ok(()),
     }
 }
 
@@ -57,9 +89,10 @@ pub fn value_at(micros: i64, data_type: &DataType) -> Value {
     }
 }
 
-/// Reads only the form that nearly all files have, `2024-01-31 10:20:30` with up to six more digits, and does so quickly.
+/// Reads only the form that nearly all files have, `2024-01-31 10:20:30` with up to six more digits and a `Z`, and does so quickly.
 #[inline]
 pub fn parse_plain(text: &str) -> Option<i64> {
+    let text = text.strip_suffix('Z').unwrap_or(text);
     let (whole, rest) = text.as_bytes().split_first_chunk::<19>()?;
     let separators = [whole[4], whole[7], whole[10], whole[13], whole[16]];
     if !matches!(&separators, b"-- ::" | b"--T::") {
@@ -88,7 +121,7 @@ pub fn parse_plain(text: &str) -> Option<i64> {
 
 /// Returns the value of at most 18 digits.
 #[inline(always)]
-pub(super) fn number_of(digits: &[u8]) -> Option<i64> {
+pub fn number_of(digits: &[u8]) -> Option<i64> {
     digits.iter().try_fold(0, |number, digit| {
         digit.is_ascii_digit().then(|| 10 * number + i64::from(digit - b'0'))
     })
@@ -112,9 +145,10 @@ pub fn parse(text: &str) -> Option<i64> {
     Some(to_micros(local) - i64::from(offset) * SECOND_MICROS)
 }
 
-/// Returns `true` if a time ends with its distance from UTC.
-pub fn has_offset(text: &str) -> bool {
-    text.split_once([' ', 'T']).is_some_and(|(_, time)| time.contains(['Z', 'z', '+', '-']))
+/// Returns the text before the distance from UTC, if a time ends with one.
+pub fn without_offset(text: &str) -> Option<&str> {
+    let time_start = text.find([' ', 'T', 't'])?;
+    Some(&text[..time_start + text[time_start..].find(['Z', 'z', '+', '-'])?])
 }
 
 /// Also reads parts with a single digit, as Flink does: `2024-1-5 9:30:00`.
@@ -147,7 +181,7 @@ mod tests {
     proptest::proptest! {
         #[test]
         fn a_plain_time_is_read_as_by_the_library(
-            text in r"[0-9]{4}-[01][0-4]-[0-3][019][ T][0-2][034]:[056][09]:[05][09](\.[0-9]{0,6})?"
+            text in r"[0-9]{4}-[01][0-4]-[0-3][019][ T][0-2][034]:[056][09]:[05][09](\.[0-9]{0,6})?Z?"
         ) {
             assert_eq!(parse_plain(&text), parse(&text));
         }

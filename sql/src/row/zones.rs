@@ -14,6 +14,14 @@ pub type LocalZone = Option<Zone>;
 /// Tells our zones from those in the types of files.
 const MARK: &str = "local ";
 
+/// The zone with which formats mark a timestamp as an instant.
+pub const UTC: &str = "+00:00";
+
+/// Returns `true` for a timestamp that is written with a `Z`.
+pub fn is_marked(data_type: &DataType) -> bool {
+    matches!(data_type, DataType::Timestamp(_, Some(zone)) if &**zone == UTC)
+}
+
 /// Returns a timestamp's type with another zone. Other types stay as they are.
 pub fn with(data_type: &DataType, zone: LocalZone) -> DataType {
     match data_type {

@@ -10,7 +10,7 @@ use crate::operators::stateful::Timing;
 use crate::parse::Statement;
 use crate::plan::Answer;
 use crate::problem::{PlanResult, Problem, refuse};
-use crate::row::types;
+use crate::row::{types, zones};
 use crate::tables::{Accepts, Table};
 use arrow::datatypes::{Field, Fields};
 use datafusion_common::ScalarValue;
@@ -78,7 +78,9 @@ impl Planner<'_> {
             }
             _ => None,
         };
-        Ok(Answer { limit, ..self.answer(relation, Vec::new(), columns, Reader::default())? })
+        let mut answer = self.answer(relation, Vec::new(), columns, Reader::default())?;
+        answer.flow.calc.require_calendar(&answer.columns);
+        Ok(Answer { limit, ..answer })
     }
 
     pub fn columns_of(&mut self, query: &Query) -> PlanResult<Fields> {
@@ -223,6 +225,9 @@ impl Planner<'_> {
         answer.flow.calc.required =
             required.map(|(index, column)| (skipped + index, column.name().clone())).collect();
         answer.flow.calc.drops_incomplete_rows = self.settings.drops_incomplete_rows;
+        // Only `print` shows the local time of an instant.
+        let shown = if table.prints() { columns } else { zones::strip_all(&columns) };
+        answer.flow.calc.require_calendar(&shown);
         Ok(answer)
     }
 

@@ -13,7 +13,11 @@ use std::collections::BTreeMap;
 pub fn register(functions: &mut Functions) {
     functions.add("json_string|$json_string(value)", |arguments| {
         let data_type = arguments[0].data_type.clone();
-        Typed::strict(arguments, Utf8, move |values| checked(to_json(&values[0], &data_type)))
+        let in_utc = zones::strip(&data_type);
+        Typed::strict(arguments, Utf8, move |values| {
+            time::check_all(&values[0], &in_utc)?;
+            checked(to_json(&values[0], &data_type))
+        })
     });
     functions.add_strict("json(text)", Utf8, |values| match values[0].text().trim() {
         "" => Ok(Value::Null),

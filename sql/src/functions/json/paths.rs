@@ -13,7 +13,8 @@ pub struct JsonPath {
 #[derive(PartialEq)]
 enum Step {
     Key(String),
-    Index(usize),
+    /// A negative one counts from the end.
+    Index(isize),
     All,
 }
 
@@ -28,12 +29,10 @@ impl JsonPath {
             if let Some(after) = rest.strip_prefix("[*]").or(rest.strip_prefix(".*")) {
                 rest = after;
                 steps.push(Step::All);
-            } else if let Some(quoted) = rest.strip_prefix("['").or(rest.strip_prefix(".['")) {
-                (part, rest) = quoted.split_once("']")?;
-                steps.push(Step::Key(part.to_owned()));
-            } else if let Some(index) = rest.strip_prefix('[').or(rest.strip_prefix(".[")) {
-                (part, rest) = index.split_once(']')?;
-                steps.push(Step::Index(part.parse().ok()?));
+            } else if let Some(inside) = rest.strip_prefix('[').or(rest.strip_prefix(".[")) {
+                let step;
+                (step, rest) = Step::in_brackets(inside.trim_start())?;
+                steps.push(step);
             } else {
                 let key = rest.strip_prefix('.')?;
                 (part, rest) = key.split_at(key.find(['.', '[', '*', '(']).unwrap_or(key.len()));
@@ -63,13 +62,29 @@ impl JsonPath {
 }
 
 impl Step {
+    /// Reads a key in quotes or an index. Also returns the text after the closing bracket.
+    fn in_brackets(inside: &str) -> Option<(Step, &str)> {
+        match inside.chars().next()? {
+            quote @ ('\'' | '"') => {
+                let (key, rest) = inside[1..].split_once(&format!("{quote}]"))?;
+                Some((Step::Key(key.to_owned()), rest))
+            }
+            _ => {
+                let (index, rest) = inside.split_once(']')?;
+                Some((Step::Index(index.trim_end().parse().ok()?), rest))
+            }
+        }
+    }
+
     fn follow<'a>(&self, json: &'a RawValue) -> Option<&'a RawValue> {
         match self {
             Step::Key(key) => {
                 serde_json::from_str::<HashMap<String, &RawValue>>(json.get()).ok()?.remove(key)
             }
             Step::Index(index) => {
-                serde_json::from_str::<Vec<&RawValue>>(json.get()).ok()?.get(*index).copied()
+                let items: Vec<&RawValue> = serde_json::from_str(json.get()).ok()?;
+                let start = if *index < 0 { items.len() } else { 0 };
+                items.get(start.checked_add_signed(*index)?).copied()
             }
             Step::All => None,
         }
