@@ -91,6 +91,7 @@ chaos-sql: sql-programs ## Kill and edit QUERIES=n random queries, and compare t
 sql-suites: sql-programs ## Record Flink's results again, and run the queries in NEXMARK=path and SQLLOGICTEST=path
 	$(SQL_TESTS) python3 integration-tests/sql/test_functions.py
 	$(SQL_TESTS) python3 integration-tests/sql/test_like_flink.py
+	$(SQL_TESTS) python3 integration-tests/sql/test_formats.py
 	$(SQL_TESTS) $(SQL_PYTHON) integration-tests/sql/nexmark.py $(call OUTSIDE,NEXMARK,nexmark/nexmark)
 	$(SQL_TESTS) python3 integration-tests/sql/sqllogictest.py $(call OUTSIDE,SQLLOGICTEST,gregrahn/sqllogictest)
 

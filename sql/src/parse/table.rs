@@ -4,7 +4,7 @@ use super::{Like, column_list, expect, position, skip_comment, take, types};
 use crate::options::Setting;
 use crate::problem::{PlanResult, refuse};
 use crate::row::types::DeclaredTime;
-use crate::row::zones::{self, LocalZone};
+use crate::row::zones::LocalZone;
 use arrow::datatypes::{DataType, Fields};
 use datafusion_sql::sqlparser::ast::Expr;
 use datafusion_sql::sqlparser::parser::Parser;
@@ -25,6 +25,8 @@ pub struct TableDefinition {
     pub like: Option<Like>,
     /// `true` for `CREATE TABLE .. AS`.
     pub is_from_query: bool,
+    /// The columns of such a table in UTC, with types that tell instants from local times.
+    pub zoned_columns: Fields,
 }
 
 impl TableDefinition {
@@ -44,8 +46,8 @@ impl TableDefinition {
         for result in results {
             let name = result.name().clone();
             let data_type = result.data_type().clone();
-            let is_instant = zones::of(&data_type).is_some();
-            let times = vec![DeclaredTime { path: vec![name.clone()], digits: None, is_instant }];
+            let zoned = self.zoned_columns.find(&name).map_or(result, |(_, zoned)| zoned);
+            let times = DeclaredTime::of_result(result, zoned.data_type());
 
             let column = match self.columns.iter().position(|(known, _)| *known == name) {
                 Some(index) => self.columns.remove(index),

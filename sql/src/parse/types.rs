@@ -71,6 +71,7 @@ struct TypeParser<'p, 'a> {
 
 impl TypeParser<'_, '_> {
     fn declared(&mut self, depth: usize) -> PlanResult<DeclaredType> {
+        let earlier_times = self.times.len();
         let word = self.parser.parse_identifier()?;
         let name = word.value.to_uppercase();
         let declared = match &*name {
@@ -83,6 +84,10 @@ impl TypeParser<'_, '_> {
         let mut declared = declared.map_err(|problem| problem.at(position(word.span)))?;
 
         if !self.has_closed_outer && take(self.parser, "ARRAY") {
+            for time in &mut self.times[earlier_times..] {
+                time.path.insert(self.path.len(), ITEM.to_owned());
+                time.was_instant = true;
+            }
             declared = DeclaredType {
                 data_type: array_of(declared.data_type),
                 length: None,
@@ -125,7 +130,12 @@ impl TypeParser<'_, '_> {
 
         if data_type.is_temporal() {
             let digits = numbers.first().copied();
-            self.times.push(DeclaredTime { path: self.path.clone(), digits, is_instant });
+            self.times.push(DeclaredTime {
+                path: self.path.clone(),
+                digits,
+                is_instant,
+                was_instant: is_instant,
+            });
         }
 
         let default_length = match name {

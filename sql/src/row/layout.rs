@@ -59,6 +59,8 @@ pub struct Rules {
     pub notation: Notation,
     /// Times are written with a `T` instead of a space.
     pub has_iso_times: bool,
+    /// The text of an instant ends with `Z`. Keys never have it, because their bytes identify rows that are written already.
+    pub marks_instants: bool,
     /// A value that can't be read is `NULL`.
     pub ignores_errors: bool,
     /// A record that lacks a column is a bad one.
@@ -67,6 +69,8 @@ pub struct Rules {
     pub omits_nulls: bool,
     pub null_keys: NullKeys,
     pub null_text: Option<String>,
+    /// CSV has this text between the items of a row or an array, and no brackets around them.
+    pub item_delimiter: Option<String>,
     /// The decimal sign and the separator of thousands in CSV.
     pub numbers: Numbers,
     pub typing: Typing,

@@ -1,7 +1,7 @@
 //! Rows, arrays and maps as text, such as `(1, [a, NULL, 'b, c'], {k=2})`, which is their form in CSV.
 
 use super::text::{self, Style};
-use super::{Value, maps};
+use super::{Value, ValueResult, maps};
 use arrow::datatypes::DataType;
 
 /// The characters that end an item without quotes.
@@ -39,6 +39,40 @@ fn show_item(item: &Value, data_type: &DataType, style: Style, ends: [char; 3]) 
     }
 }
 
+/// Writes a row or an array in Flink's form, such as `1;2;3`, which has no quotes.
+pub fn join(
+    items: &[Value],
+    data_type: &DataType,
+    delimiter: &str,
+    null: &str,
+) -> ValueResult<String> {
+    let show = |(index, item): (usize, &Value)| match type_of_item(data_type, index) {
+        Some(item_type) if !item.is_null() => match text::show(item, item_type, Style::Output) {
+            shown if shown.contains(delimiter) => Err(format!(
+                "the item '{:.60}' contains '{delimiter}', and would be read as two; choose another 'csv.array-element-delimiter'",
+                text::printable(&shown)
+            )),
+            shown => Ok(shown),
+        },
+        _ => Ok(null.to_owned()),
+    };
+    Ok(items.iter().enumerate().map(show).collect::<ValueResult<Vec<_>>>()?.join(delimiter))
+}
+
+/// Reads a row or an array in Flink's form. Like a whole field, an empty item is `NULL`.
+pub fn split(field: &str, data_type: &DataType, delimiter: &str, null: &str) -> Option<Value> {
+    let parse = |(index, item): (usize, &str)| match type_of_item(data_type, index)? {
+        _ if item.is_empty() || item == null => Some(Value::Null),
+        item_type => text::parse_field(item, item_type).ok(),
+    };
+    let items: Vec<_> = field.split(delimiter).enumerate().map(parse).collect::<Option<_>>()?;
+    has_all_fields(&items, data_type).then(|| Value::list(items))
+}
+
+fn has_all_fields(items: &[Value], data_type: &DataType) -> bool {
+    !matches!(data_type, DataType::Struct(fields) if items.len() < fields.len())
+}
+
 /// Reads a whole text.
 pub fn parse(mut text: &str, data_type: &DataType) -> Option<Value> {
     take_items(&mut text, data_type).filter(|_| text.is_empty())
@@ -64,8 +98,7 @@ fn take_items(rest: &mut &str, data_type: &DataType) -> Option<Value> {
         return Some(maps::union(&[Value::list(items)]));
     }
 
-    let lacks_fields = matches!(data_type, DataType::Struct(fields) if items.len() < fields.len());
-    (!lacks_fields).then(|| Value::list(items))
+    has_all_fields(&items, data_type).then(|| Value::list(items))
 }
 
 fn take_pair(rest: &mut &str, [key, value]: [&DataType; 2]) -> Option<Value> {

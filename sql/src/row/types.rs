@@ -21,6 +21,8 @@ pub struct DeclaredTime {
     pub digits: Option<u64>,
     /// `true` for a `TIMESTAMP_LTZ`.
     pub is_instant: bool,
+    /// `true` if version 0.1.2 wrote it to Parquet as an instant.
+    pub was_instant: bool,
 }
 
 impl DeclaredTime {
@@ -28,11 +30,58 @@ impl DeclaredTime {
         times.iter().find(|time| time.path == [column])
     }
 
+    /// Returns the timestamps in a query's column. `zoned` is its type in a zone other than UTC.
+    pub fn of_result(column: &Field, zoned: &DataType) -> Vec<Self> {
+        let mut times = Vec::new();
+        let mut parts = vec![(vec![column.name().clone()], zoned)];
+        while let Some((path, data_type)) = parts.pop() {
+            let below = |name: &str| [&path[..], &[name.to_owned()]].concat();
+            match data_type {
+                Timestamp(..) => times.push(DeclaredTime {
+                    is_instant: zones::of(data_type).is_some(),
+                    was_instant: path.len() > 1 || zones::of(column.data_type()).is_some(),
+                    digits: None,
+                    path,
+                }),
+                List(item) => parts.push((below(name_in_path(item, data_type)), item.data_type())),
+                Struct(fields) => parts
+                    .extend(fields.iter().map(|field| (below(field.name()), field.data_type()))),
+                _ => {}
+            }
+        }
+        times
+    }
+
     /// Returns the times in the parts of a column.
     pub fn within(times: &[Self], column: &str) -> Vec<Self> {
         let below = times.iter().filter(|time| time.path.len() > 1 && time.path[0] == column);
         below.map(|time| DeclaredTime { path: time.path[1..].to_vec(), ..*time }).collect()
     }
+}
+
+/// In the path of a time, the entries of a multiset have the name of a map's.
+fn name_in_path<'a>(item: &'a Field, list: &DataType) -> &'a str {
+    if maps::is_map(list) { maps::ENTRY } else { item.name() }
+}
+
+/// Returns a column in which the timestamps that `times` declares as instants are [marked](zones::is_marked).
+pub fn with_marks(column: &Field, times: &[DeclaredTime]) -> Field {
+    let within = DeclaredTime::within(times, column.name());
+    let data_type = match column.data_type() {
+        Timestamp(unit, _)
+            if DeclaredTime::of(times, column.name()).is_some_and(|time| time.is_instant) =>
+        {
+            Timestamp(*unit, Some(zones::UTC.into()))
+        }
+        list @ List(item) => {
+            let marked =
+                with_marks(&Field::clone(item).with_name(name_in_path(item, list)), &within);
+            list_like(item, marked.data_type().clone())
+        }
+        Struct(fields) => Struct(fields.iter().map(|field| with_marks(field, &within)).collect()),
+        other => other.clone(),
+    };
+    column.clone().with_data_type(data_type)
 }
 
 /// Returns a column with milliseconds instead of seconds, which Parquet doesn't have. Its timestamps are instants, unless `times`
@@ -43,7 +92,7 @@ pub fn for_parquet(column: &Field, times: &[DeclaredTime]) -> Field {
         Timestamp(unit, _) => {
             let is_instant =
                 DeclaredTime::of(times, column.name()).is_none_or(|time| time.is_instant);
-            Timestamp(TimeUnit::Millisecond.max(*unit), is_instant.then(|| "+00:00".into()))
+            Timestamp(TimeUnit::Millisecond.max(*unit), is_instant.then(|| zones::UTC.into()))
         }
         map @ List(entry) if maps::is_map(map) => {
             let pair = for_parquet(&Field::clone(entry).with_name(maps::ENTRY), &within);

@@ -2,7 +2,7 @@
 
 use super::layout::{Column, Layout, Notation, NullKeys, Rules, TableRow};
 use super::text::{self, Style};
-use super::{Value, maps};
+use super::{Value, maps, nested, zones};
 use arrow::datatypes::{DataType, TimeUnit};
 use serde::ser::{Error, Serialize, SerializeMap, SerializeStruct, Serializer};
 use serde_json::value::RawValue;
@@ -97,6 +97,14 @@ impl Serialize for Cell<'_> {
             (Value::Time(_) | Value::Micros(_), _, Notation::Json) if rules.has_iso_times => {
                 output.serialize_str(&as_text().replace(' ', "T"))
             }
+            (Value::List(items), data_type, Notation::Csv)
+                if let Some(delimiter) = &rules.item_delimiter
+                    && !maps::is_map(data_type) =>
+            {
+                let null = rules.null_text.as_deref().unwrap_or_default();
+                let joined = nested::join(items, data_type, delimiter, null);
+                output.serialize_str(&joined.map_err(S::Error::custom)?)
+            }
             (_, _, Notation::Csv) => output.serialize_str(&as_text()),
             (Value::Float(number), _, Notation::Json) if !number.get().is_finite() => {
                 output.serialize_str(&as_text())
@@ -112,9 +120,8 @@ impl Serialize for Cell<'_> {
             (Value::Time(millis), DataType::Timestamp(..), Notation::Typed) => {
                 output.serialize_some(&Timestamp(*millis))
             }
-            (Value::Micros(_), _, Notation::Typed) => {
-                output.serialize_str(&(as_text().replace(' ', "T") + "+00:00"))
-            }
+            (Value::Micros(_), _, Notation::Typed) => output
+                .serialize_str(&(as_text().trim_end_matches('Z').replace(' ', "T") + zones::UTC)),
             (_, DataType::Timestamp(TimeUnit::Microsecond, _), Notation::Arrow) => {
                 output.serialize_i64(value.micros())
             }

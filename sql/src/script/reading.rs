@@ -1,5 +1,7 @@
 //! Takes the statements of a script in turn. It goes on after a mistake, so that all are reported at once.
 
+mod twin;
+
 use super::{Extensions, Script, Target, WrittenQuery, variables};
 use crate::catalog::Catalog;
 use crate::functions::Functions;
@@ -11,14 +13,18 @@ use crate::problem::{PlanResult, refuse};
 use crate::settings::{Settings, present_name, translate};
 use crate::steps::Insertion;
 use crate::tables::secrets::has_literal_secret;
+use arrow::datatypes::Fields;
+use twin::Twin;
 
 impl Script {
     pub(super) fn of(statements: &[Statement], extensions: Extensions) -> PlanResult<Self> {
-        let Extensions { functions, tables, connectors } = extensions;
-        let mut script = Script::new(Catalog::new(Functions::default(), connectors.clone()))?;
+        let mut script =
+            Script::new(Catalog::new(Functions::default(), extensions.connectors.clone()))?;
 
         // Types and functions depend on the time zone, so the settings come first.
         script.read_settings(statements);
+        let mut twin = Twin::new(statements, &script.settings, &extensions);
+        let Extensions { functions, tables, connectors } = extensions;
         script.catalog =
             Catalog::new(Functions::built_in(script.settings.zone).and(functions), connectors);
         tables.into_iter().try_for_each(|table| script.catalog.add(table))?;
@@ -28,7 +34,8 @@ impl Script {
         for statement in statements.iter().filter(|statement| statement.purpose() != Purpose::Sets)
         {
             let earlier_variables = script.variables.len();
-            let applied = script.read_statement(statement);
+            let zoned = twin.as_mut().and_then(|twin| twin.read(statement));
+            let applied = script.read_statement(statement, zoned);
             let warnings = std::mem::take(script.catalog.warnings());
             if !statement.has_run {
                 script.warnings.extend(warnings.into_iter().chain(statement.warnings()));
@@ -116,8 +123,11 @@ impl Script {
         Ok(())
     }
 
-    fn read_statement(&mut self, statement: &Statement) -> PlanResult {
-        let command = statement.parse(self.settings.zone)?;
+    fn read_statement(&mut self, statement: &Statement, zoned: Option<Fields>) -> PlanResult {
+        let mut command = statement.parse(self.settings.zone)?;
+        if let Command::Create { content: Content::Table(definition, _), .. } = &mut command {
+            definition.zoned_columns = zoned.unwrap_or_default();
+        }
         let mut hints = statement.hints()?;
         hints.iter_mut().try_for_each(|hint| self.expand(&mut hint.options))?;
         *self.catalog.hints() = hints;

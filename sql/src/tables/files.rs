@@ -1,5 +1,7 @@
 //! The connector `filesystem`: files, folders and patterns, here or in an object store.
 
+mod parquet_schemas;
+
 use super::avro_schema::ReadWith;
 use super::columns::{Pushdown, Scanned, TableColumns};
 use super::connector::{Abilities, Declaration, Listed, Reads, TableConnector, Writing};
@@ -12,8 +14,8 @@ use crate::options::Setting;
 use crate::problem::{PlanResult, refuse};
 use crate::row::layout::{Exactness, Layout, Notation, Rules, TableRow, Typing};
 use crate::row::text::{self, Style};
-use crate::row::types;
 use arrow::datatypes::{DataType, Fields};
+use parquet_schemas::ParquetSchemas;
 use std::path::{Path, PathBuf};
 use tidegate::operator::StateParameters;
 use tidegate::prelude::*;
@@ -378,15 +380,11 @@ impl TableConnector for Files {
                 self.add_sink(records, FileSink::avro(path, &schema).skip_type_check(), folders)
             }
             Kind::Parquet => {
-                let columns = columns
-                    .iter()
-                    .map(|column| types::for_parquet(column, &table.declared_times))
-                    .collect();
-                records.sink(
-                    "sink",
+                let sink = ParquetSchemas::new(table, &columns, |columns| {
                     rolling!(self, FileSink::parquet(path).with_columns(columns))
-                        .with_levels(folders),
-                )
+                        .with_levels(folders.clone())
+                });
+                records.sink("sink", sink)
             }
             Kind::Raw => {
                 check_one_text(table, &columns)?;

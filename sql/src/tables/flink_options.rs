@@ -345,10 +345,6 @@ const CSV: &[Rule] = &[
         Only(&[], "for an escape inside of quotes, set 'csv.escape-in-quotes'"),
     ),
     (
-        &["array-element-delimiter"],
-        Only(&[], "declare the column as STRING, and use SPLIT or ARRAY_JOIN"),
-    ),
-    (
         &["write-bigdecimal-in-scientific-notation"],
         Only(&["false"], "decimals are always written with all their digits"),
     ),

@@ -13,6 +13,7 @@ const NO_QUOTES: &str = "disable-quote-character";
 const DECIMAL_COMMA: &str = "decimal-comma";
 const THOUSANDS: &str = "thousands-separator";
 const COMMENTS: &str = "allow-comments";
+const ITEM_DELIMITER: &str = "array-element-delimiter";
 const NULL_KEYS: &str = "map-null-key.mode";
 const NULL_KEY_TEXT: &str = "map-null-key.literal";
 const OMITS_NULLS: &str = "encode.ignore-null-fields";
@@ -44,6 +45,7 @@ impl Kind {
                 "field-delimiter",
                 "null-literal",
                 "header",
+                ITEM_DELIMITER,
                 ESCAPE,
                 NO_QUOTES,
                 DECIMAL_COMMA,
@@ -133,9 +135,15 @@ impl Format {
         let own = |name: &str| format!("{prefix}{name}");
 
         let mut format = Format::plain(chosen.choice(choices)?);
+        format.rules.marks_instants = true;
         format.has_header = options.read(&own("header"), Setting::flag)?;
         format.delimiter = options.read(&own("field-delimiter"), delimiter)?;
         format.rules.null_text = options.text(&own("null-literal"));
+        format.rules.item_delimiter =
+            options.read(&own(ITEM_DELIMITER), |option| match &*option.value {
+                "" => Err(option.invalid("a text such as ';'")),
+                text => Ok(text.to_owned()),
+            })?;
         format.rules.ignores_errors =
             options.read(&own("ignore-parse-errors"), Setting::flag)?.unwrap_or(false);
 

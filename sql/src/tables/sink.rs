@@ -5,7 +5,7 @@ use super::format::Format;
 use super::{Rows, Table};
 use crate::row::layout::{Layout, Rules, TableRow};
 use crate::row::{Row, RowChange, Value, types};
-use arrow::datatypes::{DataType, Fields};
+use arrow::datatypes::{DataType, FieldRef, Fields};
 use tidegate::prelude::*;
 
 impl Table {
@@ -18,6 +18,12 @@ impl Table {
 
     pub fn fields(&self, columns: &[usize]) -> Fields {
         columns.iter().map(|column| self.columns[*column].clone()).collect()
+    }
+
+    /// Returns a column with the type in which a format writes it.
+    fn written_field(&self, column: usize, rules: &Rules) -> FieldRef {
+        let times = if rules.marks_instants { &self.declared_times[..] } else { &[] };
+        types::with_marks(&self.columns[column], times).into()
     }
 
     /// Returns the columns for which an `INSERT` has values.
@@ -43,7 +49,7 @@ impl Table {
     ) -> &'static Layout {
         let place = |column: &usize| {
             (
-                self.columns[*column].clone(),
+                self.written_field(*column, rules),
                 self.written_index(*column).map(|index| skipped + index),
             )
         };
@@ -58,7 +64,9 @@ impl Table {
         skipped: usize,
     ) -> (&'static Layout, Rows) {
         let physical = self.physical();
-        let row_type = DataType::Struct(self.fields(&physical));
+        let row_type = DataType::Struct(
+            physical.iter().map(|column| self.written_field(*column, &format.rules)).collect(),
+        );
         let parts = [("before", row_type.clone()), ("after", row_type), ("op", DataType::Utf8)];
         let fields = parts
             .into_iter()
@@ -111,8 +119,8 @@ pub(super) fn upserts(
 ) -> DataStream<Change<TableRow, TableRow>> {
     let Writing { table, rows, skipped, .. } = writing;
     // Without its nulls, a key would have the parts of another one.
-    let key =
-        table.written_layout(&table.key, skipped, &Rules { omits_nulls: false, ..rules.clone() });
+    let of_key = Rules { omits_nulls: false, marks_instants: false, ..rules.clone() };
+    let key = table.written_layout(&table.key, skipped, &of_key);
     let layout = table.written_layout(columns, skipped, rules);
 
     let changes = rows.map(move |change| Change {

@@ -4,7 +4,7 @@ use super::{Fields, debezium_times, exact};
 use crate::row::cast::cast;
 use crate::row::layout::{Column, Exactness, Notation, Rules, Typing, is_null_word};
 use crate::row::time::{self, DAY_MICROS};
-use crate::row::{Value, ValueResult, maps, text, types};
+use crate::row::{Value, ValueResult, maps, nested, text, types};
 use arrow::datatypes::DataType;
 use serde::Deserialize;
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
@@ -126,7 +126,11 @@ impl Cell<'_> {
     fn of_csv(self, field: &str) -> ValueResult {
         let data_type = &self.column.data_type;
         let parse = |text: &str| text::parse_field(text, data_type);
-        let parsed = if self.rules.numbers.is_plain() || !data_type.is_numeric() {
+        let parsed = if let Some(delimiter) = self.item_delimiter(field) {
+            let null = self.rules.null_text.as_deref().unwrap_or_default();
+            nested::split(field, data_type, delimiter, null)
+                .ok_or_else(|| text::invalid(field, data_type))
+        } else if self.rules.numbers.is_plain() || !data_type.is_numeric() {
             parse(field)
         } else {
             let number = self.rules.numbers.translate(field.trim());
@@ -144,6 +148,18 @@ impl Cell<'_> {
             }
             parsed => parsed,
         }
+    }
+
+    /// Returns the text between the items of a field in Flink's form. Without the option, only brackets tell the forms apart.
+    fn item_delimiter(&self, field: &str) -> Option<&str> {
+        let data_type = &self.column.data_type;
+        if !data_type.is_nested() || maps::is_map(data_type) {
+            return None;
+        }
+
+        let is_bare =
+            !field.trim_ascii_start().starts_with(['[', '(', '{']) && !is_null_word(field);
+        self.rules.item_delimiter.as_deref().or(is_bare.then_some(";"))
     }
 
     fn of_integer(self, number: i64) -> ValueResult {
