@@ -113,7 +113,7 @@ class Instants(unittest.TestCase):
             return stopped, {tuple(parquet_types(part)) for part in (ROOT / target).glob("*.parquet")}
 
         shutil.rmtree(ROOT / target, ignore_errors=True)
-        kept = HERE / "golden/0.1.2-instants"
+        kept = HERE / "golden/unmarked-instants"
         if not kept.exists():
             shutil.copytree(schemas_after(0, program=f"{os.environ['TIDEGATE_RELEASED']}/tidegate-sql")[0], kept)
 

@@ -125,7 +125,10 @@ impl Reader {
                 let number: i64 = digits.parse().ok()?;
                 let first = self.first_short_year;
                 match letter {
-                    'y' | 'u' if digits.len() == 2 && (width == 2 || first != 2000) => {
+                    'y' | 'u'
+                        if digits.len() == 2
+                            && (width == 2 || self.dialect == Dialect::SimpleDateFormat) =>
+                    {
                         (&mut progress.year, first + (number - first).rem_euclid(100))
                     }
                     'y' | 'u' => (&mut progress.year, number),
