@@ -10,7 +10,7 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
 
-/// As in Java, the padding may be missing, and the bits after the last byte don't count.
+/// The decoder of Java: the padding may be missing, and the bits after the last byte don't count.
 const LENIENT_BASE64: GeneralPurpose = GeneralPurpose::new(
     &base64::alphabet::STANDARD,
     GeneralPurposeConfig::new()

@@ -127,7 +127,7 @@ fn read(
     })
 }
 
-/// As in Flink, the offset that a pattern reads is dropped. Without a pattern, it counts as in a cast.
+/// Drops the offset that a pattern reads, as Flink does. Without a pattern, the offset counts as in a cast.
 fn to_timestamp((local, offset): Parsed, has_pattern: bool) -> Value {
     time::value_at(local - offset.filter(|_| !has_pattern).unwrap_or(0), &TIMESTAMP)
 }
