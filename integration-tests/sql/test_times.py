@@ -10,6 +10,7 @@ from pathlib import Path
 from engines import HERE, ROOT, answer, attempt, counted, files, folder, run, saved
 from test_connectors import topic
 from test_edits import copy, run_until
+from test_redis import WithRedis
 
 ZONES = ["", "SET 'table.local-time-zone' = 'Asia/Tokyo';"]
 AT = "TO_TIMESTAMP_LTZ(0, 0)"
@@ -125,6 +126,17 @@ class Instants(unittest.TestCase):
 
         shutil.rmtree(ROOT / target)
         self.assertEqual(schemas_after(2, f"--restore={schemas_after(1)[0]}")[1], {(ZONED, "TIMESTAMP[]")})
+
+
+class InstantsInRedis(WithRedis):
+    def test_only_the_value_is_marked(self) -> None:
+        table = self.table("i TIMESTAMP_LTZ(3) PRIMARY KEY", ", 'format' = 'json'")
+        run(f"{table} INSERT INTO r SELECT {AT}")
+        self.assertEqual(json.loads(self.ask(f"GET '{PLAIN}'")), {"i": MARKED})
+
+        rows = f"CREATE TABLE e (i TIMESTAMP_LTZ(3)) {files(saved(MARKED, 'e.csv'), 'csv')}"
+        lookup = "SELECT r.i FROM e JOIN r FOR SYSTEM_TIME AS OF PROCTIME() ON e.i = r.i"
+        self.assertEqual(answer(table + rows + lookup), counted([[PLAIN]]))
 
 
 class Calendar(unittest.TestCase):
