@@ -85,8 +85,8 @@ released-programs: setup-test
 	@.ci/released >/dev/null
 	cargo build $(NO_SQL) --bins --test cluster --example flights --example orders --example visits
 
-chaos-sql: sql-programs ## Kill and edit QUERIES=n random queries, and compare their results with DuckDB (SEED=n picks other queries)
-	@$(SQL_TESTS) .ci/with-servers $(SQL_PYTHON) -m unittest discover -s integration-tests/sql -p test_chaos.py
+chaos-sql: sql-programs ## Kill and edit QUERIES=n random queries, compare their results with DuckDB, and run random scripts (SEED=n picks other queries)
+	@$(SQL_TESTS) .ci/with-servers $(SQL_PYTHON) -m unittest discover -s integration-tests/sql -p "test_chaos*.py"
 
 sql-suites: sql-programs ## Record Flink's results again, and run the queries in NEXMARK=path and SQLLOGICTEST=path
 	$(SQL_TESTS) python3 integration-tests/sql/test_functions.py

@@ -142,8 +142,10 @@ impl<'a> Builder<'a> {
         let rows = self.answer(answer);
 
         let name = sink_uid(&table.name);
+        let uid = format!("{}{name}", self.prefix);
         let sink = Writing {
             table,
+            uid: &uid,
             rows,
             skipped: keys,
             has_changes,
@@ -156,7 +158,7 @@ impl<'a> Builder<'a> {
         // With this, checkpoints also show the targets that have no state, so an edited script can tell its job from others.
         let target =
             StateParameters::default().changeable(TARGET_PARAMETER, table.fingerprint(), |_| true);
-        sink.with_parameters(target).name(&name).uid(&format!("{}{name}", self.prefix));
+        sink.with_parameters(target).name(&name).uid(&uid);
         Ok(())
     }
 

@@ -142,6 +142,8 @@ pub enum Reads {
 /// The rows that a job is about to write.
 pub struct Writing<'a> {
     pub table: &'a Table,
+    /// The uid that the sink will get.
+    pub uid: &'a str,
     pub rows: Rows,
     /// The number of values before the columns in each row.
     pub skipped: usize,

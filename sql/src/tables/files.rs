@@ -343,7 +343,7 @@ impl TableConnector for Files {
 
     fn write(
         &self,
-        Writing { table, rows, has_folders, .. }: Writing<'_>,
+        Writing { table, uid, rows, has_folders, .. }: Writing<'_>,
     ) -> PlanResult<SinkHandle> {
         let Files { path, format, .. } = self;
         format.check_writable(&[ENCODING, SKIP_LINES])?;
@@ -380,7 +380,7 @@ impl TableConnector for Files {
                 self.add_sink(records, FileSink::avro(path, &schema).skip_type_check(), folders)
             }
             Kind::Parquet => {
-                let sink = ParquetSchemas::new(table, &columns, |columns| {
+                let sink = ParquetSchemas::new(table, uid, &columns, |columns| {
                     rolling!(self, FileSink::parquet(path).with_columns(columns))
                         .with_levels(folders.clone())
                 });

@@ -2,7 +2,6 @@
 //!
 //! Version 0.1.2 wrote some instants as local times, and some local times as instants.
 
-use crate::plan::sink_uid;
 use crate::row::layout::TableRow;
 use crate::row::types::{self, DeclaredTime};
 use crate::tables::Table;
@@ -22,7 +21,7 @@ pub struct ParquetSchemas<S> {
 }
 
 impl<S> ParquetSchemas<S> {
-    pub fn new(table: &Table, columns: &Fields, sink_of: impl Fn(Fields) -> S) -> Self {
+    pub fn new(table: &Table, uid: &str, columns: &Fields, sink_of: impl Fn(Fields) -> S) -> Self {
         let sink_with = |times: &[DeclaredTime]| {
             sink_of(columns.iter().map(|column| types::for_parquet(column, times)).collect())
         };
@@ -32,7 +31,7 @@ impl<S> ParquetSchemas<S> {
         ParquetSchemas {
             present: sink_with(&table.declared_times),
             earlier: sink_with(&Vec::from_iter(table.declared_times.iter().map(as_earlier))),
-            uid: sink_uid(&table.name),
+            uid: uid.to_owned(),
         }
     }
 }
