@@ -153,6 +153,40 @@ class Names(Refusing):
             self.assertEqual(answer(T + statements), counted([[total]]), statements)
         self.assertEqual(run(OUT + "INSERT INTO o /*+ OPTIONS('print-identifier' = 'x') */ VALUES (1)"), "x> +I[1]\n")
 
+    def test_a_renamed_table_stays_in_its_database(self) -> None:
+        start = f"CREATE DATABASE d; CREATE DATABASE e; {numbers('d.a')}"
+        for new, name in {"b": "d.b", "e.b": "e.b", "default_catalog.default_database.b": "b"}.items():
+            self.assertEqual(answer(f"{start} ALTER TABLE d.a RENAME TO {new}; SELECT sum(n) FROM {name}"), counted([[6]]))
+        self.assert_refused({f"{start} ALTER TABLE d.a RENAME TO b; SELECT * FROM b": "unknown table"})
+
+    def test_drop_temporary_leaves_other_names(self) -> None:
+        drop = "DROP TEMPORARY TABLE IF EXISTS t;"
+        temporary = numbers("t", 1).replace("TABLE", "TEMPORARY TABLE")
+        for statements, total in {
+            T + drop: 6,
+            T + drop + temporary: 1,
+            T + drop + temporary + drop + T + drop: 6,
+            "CREATE VIEW t AS SELECT 2 AS n; DROP TEMPORARY VIEW IF EXISTS t;": 2,
+        }.items():
+            self.assertEqual(answer(statements + "SELECT sum(n) FROM t"), counted([[total]]), statements)
+
+        changed = "ALTER TABLE t ADD m AS 1; ALTER TABLE t RENAME TO u; ALTER TABLE u RENAME TO t;"
+        self.assert_refused({f"{temporary} {between} {drop} SELECT * FROM t": "unknown table" for between in ("", changed)})
+
+    def test_user_functions_are_those_that_a_script_declares(self) -> None:
+        declared = "CREATE FUNCTION upper AS 'x.Upper'; CREATE TEMPORARY FUNCTION lower AS 'x.Lower';"
+        for statements, names in {
+            "SHOW USER FUNCTIONS": [],
+            declared + "SHOW USER FUNCTIONS": ["lower", "upper"],
+            declared + "SHOW USER FUNCTIONS IN default_database LIKE 'u%'": ["upper"],
+            declared + "DROP FUNCTION upper; SHOW USER FUNCTIONS": ["lower"],
+        }.items():
+            self.assertEqual(run(statements).splitlines()[2:], names)
+
+    def test_quit_ends_a_script(self) -> None:
+        for end in ("QUIT", "exit;", "QUIT; SELECT 2; nonsense"):
+            self.assertEqual(answer(f"SELECT 1; {end}"), counted([[1]]))
+
     def test_mistakes(self) -> None:
         self.assert_refused({
             f"{T} CREATE TABLE u (n INT) LIKE t": "both tables have the column 'n'",

@@ -7,10 +7,11 @@ import struct
 import subprocess
 from typing import Any
 
-from engines import ROOT, answer, applied, attempt, counted, files, folder, run
+from engines import ROOT, answer, applied, attempt, counted, files, folder, run, saved, wait_until
 from test_connectors import BOUNDED, unique
 from test_edits import run_until
 from test_scripts import OUT, Refusing
+from test_turns import started
 
 SECURE_PORT = 9792
 SOURCE = {"db": "shop", "schema": "public", "table": "orders", "ts_ms": 1000}
@@ -114,3 +115,18 @@ class Topics(Refusing):
         self.assertEqual(answer(query.format(url)), expected)
         self.assertEqual(answer(run(f"DESCRIBE {url}") + query.format(self.name)), expected)
         self.assert_refused({query.format(url): "DESCRIBE", "SELECT * FROM 'kafka://x'": "expected"}, f"--checkpoint-dir={folder()}")
+
+    def test_a_sample_expects_more_messages(self) -> None:
+        url = f"'kafka://{self.servers}/{self.name}'"
+        first = '{"id": 1, "n": null, "l": [], "r": {"a b": null, "e": {}, "ll": [[]]}, "": 1, "a`b": 1}'
+        self.send(first)
+        self.assertEqual(answer(run(f"DESCRIBE {url}") + f"SELECT id, n, l[1], r.`a b` FROM {self.name} LIMIT 1"), counted([[1, None, None, None]]))
+        self.assertNotIn("NULL", run(f"DESCRIBE '{saved(first, 'a.json')}'"))
+
+        with started(f"SELECT * FROM {url} LIMIT 2", "--format=json") as (job, log):
+            wait_until(lambda: job.poll() is not None or '"id":1' in log.read_text())
+            self.send('{"id": 2, "n": 5, "l": [6], "r": {"a b": true}, "late": 7}')
+            wait_until(lambda: job.poll() is not None)
+
+        for words in ('"id":2,"n":"5","l":["6"],"r":{"a b":"true"', "'n' of kafka://", "the field 'late' is left out"):
+            self.assertIn(words, log.read_text())

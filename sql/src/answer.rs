@@ -56,7 +56,7 @@ pub struct Printer {
 }
 
 impl Printer {
-    pub fn new(answer: &Answer, notation: Notation, stop: Option<Stop>) -> Self {
+    pub fn new(answer: &Answer, notation: Notation, stop: Stop) -> Self {
         let format = notation.format;
         let Answer { columns, changes, is_bounded, limit, .. } = answer;
         let names = changes
@@ -75,7 +75,7 @@ impl Printer {
             ),
             changes: *changes,
             is_bounded: *is_bounded,
-            limit: limit.zip(stop),
+            limit: limit.map(|limit| (limit, stop)),
             page: Vec::new(),
             page_deadline: None,
             widths: vec![0; header.len()],

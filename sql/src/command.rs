@@ -1,9 +1,12 @@
 //! The program `tidegate-sql`. It is a job's program like any other, with the text of a script as its argument.
 
+mod endless_files;
 mod jobs;
 mod name;
 mod preview;
+mod resumption;
 mod shell;
+mod turns;
 
 use crate::answer::Format;
 use crate::parse::{self, MAX_SCRIPT_BYTES};
@@ -13,10 +16,12 @@ use crate::tables::advice;
 use clap::{CommandFactory, Parser};
 use std::ffi::OsString;
 use std::io::{self, IsTerminal, Read};
+use std::ops::ControlFlow;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, ExitCode};
 use tidegate::actors::cluster_client::SQL_PROGRAM_MARKER;
+use tidegate::config::Config;
 use tidegate::eprintln;
 use tidegate::prelude::*;
 use tidegate_connectors::kit::advice::set_wording;
@@ -75,6 +80,19 @@ impl Arguments {
     fn has_other_processes(&self) -> bool {
         self.is_submitted() || self.job.workers.is_some()
     }
+
+    /// Returns `false` if the job has other processes, or if this process only plays a part in it.
+    fn is_only_process(&self) -> bool {
+        // A cluster starts its processes without the options that have submitted the job.
+        let options = EnvArgs { progress: self.job.progress, ..EnvArgs::default() };
+        let env = StreamEnv::with_config(options, Config::default());
+        !self.has_other_processes() && starts_job(&env)
+    }
+}
+
+/// Returns `true` if this process starts the job of an environment, and is no worker or master of it.
+fn starts_job(env: &StreamEnv) -> bool {
+    env.once(|| Err(())).is_err()
 }
 
 /// Runs the program with the arguments of this process.
@@ -131,20 +149,19 @@ fn run(arguments: Arguments, words: Vec<OsString>) -> Result {
         return preview::run(&statements, written, rows);
     }
 
-    let jobs = if arguments.has_other_processes() {
-        let script = Script::read(&statements, written, Extensions::default())?;
-        check_secrets(&script)?;
-        if text != *argument {
-            return Err(start_again(words, argument, &text));
-        }
-        vec![script]
-    } else {
-        arguments.jobs_of(&statements, written)?
-    };
+    if arguments.has_other_processes() && text != *argument {
+        check_secrets(&Script::read(&statements, written, Extensions::default())?)?;
+        return Err(start_again(words, argument, &text));
+    }
 
-    // All jobs have been planned. But a source also checks its files, which an earlier job may yet have to write.
-    let count = if arguments.check { 1 } else { jobs.len() };
-    jobs[..count].iter().try_for_each(|script| arguments.run_job(script))?;
+    for job in arguments.jobs_of(&statements, written)? {
+        if arguments.has_other_processes() {
+            check_secrets(&job.script)?;
+        }
+        if arguments.run_job(&job)? == ControlFlow::Break(()) {
+            break;
+        }
+    }
     if arguments.check {
         tidegate::stdout::print(format_args!("the script is valid\n"))?;
     }

@@ -1,5 +1,7 @@
 //! Adds the operators of a plan to a job.
 
+mod values;
+
 use crate::operators::aggregate::Aggregates;
 use crate::operators::calc::Calc;
 use crate::operators::found_pairs::FoundPairs;
@@ -25,6 +27,7 @@ use tidegate::window::Windowed;
 use tidegate_connectors::dead_letters::{RejectedRow, RejectedRows};
 use tidegate_engine::copies::Role;
 use tidegate_engine::graph::JobGraph;
+use values::Order;
 
 /// The characters of a clause that the name of its operator has.
 const MAX_NAME_CHARS: usize = 48;
@@ -48,8 +51,14 @@ pub struct Builder<'a> {
     prefix: String,
     /// For each scan, one stream for each of its readers.
     scans: Vec<Vec<Rows>>,
-    /// Ends the sources early.
+    /// Ends the sources that only the `SELECT` reads.
     pub stop: Stop,
+    /// Ends all sources, and drops the rows from then on.
+    pub interruption: Option<Stop>,
+    /// The age at which a file is finished, for tables that don't set one.
+    pub roll_interval: Option<Duration>,
+    /// Each sink saves these beside its own.
+    pub sink_parameters: StateParameters,
 }
 
 impl<'a> Builder<'a> {
@@ -63,6 +72,9 @@ impl<'a> Builder<'a> {
             prefix,
             scans: Vec::new(),
             stop: Stop::default(),
+            interruption: None,
+            roll_interval: None,
+            sink_parameters: StateParameters::default(),
         }
     }
 
@@ -77,9 +89,14 @@ impl<'a> Builder<'a> {
             if self.settings.job_name().is_some() { Vec::new() } else { plan.targets() };
 
         self.explanation = Some(shown::explanation::explain(&plan, &self.prefix));
-        for scan in plan.scans {
+        let interruption = self.interruption.clone().unwrap_or_default();
+        for (index, scan) in plan.scans.into_iter().enumerate() {
+            // A LIMIT must not end the input of other statements.
+            let is_written = plan.inserts.iter().any(|(_, answer)| reads(&answer.flow, index));
+            let stop = if is_written { interruption.clone() } else { interruption.or(&self.stop) };
+
             let stream = streams.remove(&scan.table.name);
-            let readers = self.scan(scan, stream)?;
+            let readers = self.scan(scan, stream, stop)?;
             self.scans.push(readers);
         }
         for (name, unused) in streams {
@@ -92,14 +109,14 @@ impl<'a> Builder<'a> {
         Ok(plan.select)
     }
 
-    fn scan(&mut self, scan: Scan, stream: Option<ProgramTable>) -> Result<Vec<Rows>> {
+    fn scan(&mut self, scan: Scan, stream: Option<ProgramTable>, stop: Stop) -> Result<Vec<Rows>> {
         let Scan { table, columns, calc, readers, pushdown, is_awaited, parameters } = scan;
         let uid = source_uid(&table.name);
         let reading = Reading {
             is_awaited,
             pushdown,
             parameters,
-            ..Reading::new(self.env, &table, &columns, self.settings.on_error(), self.stop.clone())
+            ..Reading::new(self.env, &table, &columns, self.settings.on_error(), stop)
         };
         let narrowed =
             |rows: Rows| if table.abilities().is_serial { rows.parallelism(1) } else { rows };
@@ -139,7 +156,7 @@ impl<'a> Builder<'a> {
     ) -> Result {
         let keys = answer.flow.calc.keys;
         let has_changes = answer.changes;
-        let rows = self.answer(answer);
+        let rows = self.answer_in(answer, Order::AsWritten);
 
         let name = sink_uid(&table.name);
         let uid = format!("{}{name}", self.prefix);
@@ -151,29 +168,37 @@ impl<'a> Builder<'a> {
             has_changes,
             has_folders,
             job_names,
+            roll_interval: self.roll_interval,
             on_error: self.settings.on_error(),
         }
         .start()?;
 
         // With this, checkpoints also show the targets that have no state, so an edited script can tell its job from others.
         let target =
-            StateParameters::default().changeable(TARGET_PARAMETER, table.fingerprint(), |_| true);
+            self.sink_parameters
+                .clone()
+                .changeable(TARGET_PARAMETER, table.fingerprint(), |_| true);
         sink.with_parameters(target).name(&name).uid(&uid);
         Ok(())
     }
 
     /// Adds the steps of a statement. If it has a key, all rows of that come from one subtask.
     pub fn answer(&mut self, answer: Answer) -> Rows {
+        self.answer_in(answer, Order::Any)
+    }
+
+    fn answer_in(&mut self, answer: Answer, order: Order) -> Rows {
+        let has_one_subtask = order == Order::AsWritten && values::is_written_out(&answer.flow);
         let keys = answer.flow.calc.keys;
         let view = Arc::new(answer.flow.calc.view.clone());
-        let rows = self.flow(answer.flow);
+        let rows = self.flow_in(answer.flow, order);
 
         let rows = if answer.holds_deletions {
             rows.operate("hold deletions", HeldDeletions::new(keys))
                 .with_role(Role::Passes)
                 .hidden()
                 .boxed()
-        } else if keys > 0 && !answer.changes {
+        } else if keys > 0 && !answer.changes && !has_one_subtask {
             rows.key_by(key_of(keys))
                 .operate("keys", Identity)
                 .hidden()
@@ -182,6 +207,12 @@ impl<'a> Builder<'a> {
                 .boxed()
         } else {
             rows
+        };
+
+        // The end of the input also closes the windows and totals that lack rows.
+        let rows = match self.interruption.clone() {
+            Some(stop) => rows.filter(move |_| !stop.is_requested()).hidden().boxed(),
+            None => rows,
         };
 
         rows.edit_views(|views, operator| {
@@ -198,7 +229,11 @@ impl<'a> Builder<'a> {
         (self.scans[scan].pop().expect("the plan has counted the readers"), name)
     }
 
-    fn flow(&mut self, Flow { uid, clause, node, calc, .. }: Flow) -> Rows {
+    fn flow(&mut self, flow: Flow) -> Rows {
+        self.flow_in(flow, Order::Any)
+    }
+
+    fn flow_in(&mut self, Flow { uid, clause, node, calc, .. }: Flow, order: Order) -> Rows {
         let state = StateTable::of(&node);
         let rows = match *node {
             Node::Scan(index) => {
@@ -207,14 +242,8 @@ impl<'a> Builder<'a> {
             }
             Node::AwaitedScan(index) => {
                 let (rows, name) = self.reader_of(index, &uid);
-                return self.calc(
-                    rows.operate("initial content", InitialContent)
-                        .with_role(Role::Passes)
-                        .hidden()
-                        .boxed(),
-                    calc,
-                    &name,
-                );
+                let rows = rows.operate("initial content", InitialContent).with_role(Role::Passes);
+                return self.calc(rows.hidden().boxed(), calc, &name);
             }
             Node::WindowAggregate(input, window, aggregates) => {
                 let keys = input.calc.keys;
@@ -224,15 +253,14 @@ impl<'a> Builder<'a> {
                     results.map(move |result| window_row(result, keys, window)).hidden().boxed();
                 return self.calc(rows, calc, &uid);
             }
-            Node::Values(rows) => self
-                .env
-                .source("values", Values::new(rows.into_iter().map(RowChange::insert)))
-                .boxed(),
-            Node::Union(flows) => flows
-                .into_iter()
-                .map(|flow| self.flow(flow))
-                .reduce(|one, other| one.union(other).boxed())
-                .expect("it has branches"),
+            Node::Values(rows) => {
+                let list = Values::new(rows.into_iter().map(RowChange::insert));
+                let rows = self.step(self.env.source("values", list).boxed(), &uid, &clause, state);
+                let is_serial = order == Order::AsWritten;
+                let rows = if is_serial { rows.parallelism(1).global().boxed() } else { rows };
+                return self.calc(rows, calc, &uid);
+            }
+            Node::Union(branches) => self.union(branches, &uid, order),
             Node::Windows(mut input, window) => {
                 input.calc.keeps_origins = true;
                 let time = input.calc.time_column().expect("windows have a time");
@@ -242,11 +270,11 @@ impl<'a> Builder<'a> {
                 input.calc.keeps_origins = true;
                 self.flow(input).operate("unnest", unnest).boxed()
             }
-            Node::Groups(input, step) => self.keyed(input, step),
-            Node::Top(input, step) => self.keyed(input, step),
+            Node::Groups(input, step) => self.keyed(input, step, Order::Any),
+            Node::Top(input, step) => self.keyed(input, step, order),
             Node::Latest(input, step) => {
                 let role = step.logic.role(step.context.timing);
-                self.keyed(input, step).with_role(role)
+                self.keyed(input, step, Order::Any).with_role(role)
             }
             Node::Join(inputs, step) => self.joined(inputs, step),
             Node::AsOf(inputs, step) => self.joined(inputs, step),
@@ -319,9 +347,14 @@ impl<'a> Builder<'a> {
         rows.boxed()
     }
 
-    fn keyed<L: Logic<Input = RowChange>>(&mut self, input: Flow, step: Stateful<L>) -> Rows {
+    fn keyed<L: Logic<Input = RowChange>>(
+        &mut self,
+        input: Flow,
+        step: Stateful<L>,
+        order: Order,
+    ) -> Rows {
         let key = key_of(input.calc.keys);
-        self.flow(input).key_by(key).operate("sql", step).boxed()
+        self.flow_in(input, order).key_by(key).operate("sql", step).boxed()
     }
 
     fn lookup(
@@ -392,6 +425,14 @@ fn window_row(
 ) -> RowChange {
     let bounds = windows.bounds(window.start.0, window.end.0);
     RowChange::insert(key.key_columns(keys).iter().cloned().chain(value).chain(bounds).collect())
+}
+
+/// Returns `true` if a flow has rows of the scan with this index.
+fn reads(flow: &Flow, scan: usize) -> bool {
+    match &*flow.node {
+        Node::Scan(index) | Node::AwaitedScan(index) => *index == scan,
+        node => node.inputs().iter().any(|input| reads(input, scan)),
+    }
 }
 
 fn key_of(columns: usize) -> impl Fn(&RowChange) -> Value + Copy + Send + Sync {

@@ -30,6 +30,7 @@ pub use unnest::is_unnest;
 
 use crate::problem::{PlanResult, Position, Problem, refuse};
 use crate::row::zones::LocalZone;
+use crate::script::QueryColumns;
 use command::CommandParser;
 use datafusion_sql::sqlparser::parser::{IsOptional, Parser, ParserError};
 use datafusion_sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan, Tokenizer, Whitespace};
@@ -53,6 +54,8 @@ pub struct Statement {
     pub text: String,
     /// It belongs to an earlier job, so only what it declares counts.
     pub has_run: bool,
+    /// The columns that its table had then, if it is a `CREATE TABLE .. AS` of the shell.
+    pub query_columns: Option<QueryColumns>,
 }
 
 /// The part of a statement in its script.
@@ -73,6 +76,7 @@ impl Purpose {
     }
 }
 
+/// Returns the statements of a text, up to its first `QUIT`.
 pub fn split(script: &str) -> PlanResult<Vec<Statement>> {
     if script.len() > MAX_SCRIPT_BYTES {
         refuse!(
@@ -82,7 +86,12 @@ pub fn split(script: &str) -> PlanResult<Vec<Statement>> {
 
     let tokens = tokens_of(script)?;
     let statements = tokens.split(|token| token.token == Token::SemiColon).map(Statement::new);
-    Ok(statements.filter(|statement| !statement.tokens.is_empty()).collect())
+    let mut statements: Vec<_> =
+        statements.filter(|statement| !statement.tokens.is_empty()).collect();
+    if let Some(last) = statements.iter().position(Statement::quits) {
+        statements.truncate(last + 1);
+    }
+    Ok(statements)
 }
 
 fn tokens_of(text: &str) -> Result<Vec<TokenWithSpan>, ParserError> {
@@ -146,6 +155,40 @@ impl Statement {
             }
             _ => Purpose::Declares,
         }
+    }
+
+    fn starts_with(&self, words: &[&str]) -> bool {
+        let start = self.tokens.iter().zip(words);
+        start.filter(|(token, word)| is_word(&token.token, word)).count() == words.len()
+    }
+
+    /// Returns `true` for `QUIT` and `EXIT`.
+    pub fn quits(&self) -> bool {
+        self.tokens.len() == 1 && (self.starts_with(&["QUIT"]) || self.starts_with(&["EXIT"]))
+    }
+
+    pub fn opens_set(&self) -> bool {
+        ["BEGIN", "EXECUTE"].iter().any(|verb| self.starts_with(&[verb, "STATEMENT", "SET"]))
+    }
+
+    pub fn closes_set(&self) -> bool {
+        self.tokens.len() == 1 && self.starts_with(&["END"])
+    }
+
+    /// Returns its names and keywords.
+    pub fn words(&self) -> impl Iterator<Item = &str> {
+        self.tokens.iter().filter_map(|token| match &token.token {
+            Token::Word(word) => Some(word.value.as_str()),
+            _ => None,
+        })
+    }
+
+    /// Returns its texts in single quotes.
+    pub fn texts(&self) -> impl Iterator<Item = &str> {
+        self.tokens.iter().filter_map(|token| match &token.token {
+            Token::SingleQuotedString(text) => Some(text.as_str()),
+            _ => None,
+        })
     }
 
     /// Returns the statement as later jobs see it, if it concerns them.

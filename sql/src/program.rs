@@ -12,7 +12,7 @@ use crate::job::{Builder, ProgramTable};
 use crate::parse;
 use crate::problem::Problem;
 use crate::row::RowChange;
-use crate::script::{Extensions, Reader, Script};
+use crate::script::{Extensions, Reader, Script, borders};
 use crate::settings::{Edition, is_of_job};
 use crate::steps::Wish;
 use crate::tables::{Connector, Rows, Table, advice};
@@ -208,7 +208,8 @@ impl<'a> Sql<'a> {
 
     fn add(self, text: &str, reader: &Reader<'_>) -> Result<Option<Rows>> {
         self.error.map_or(Ok(()), Err)?;
-        let script = Script::read(&parse::split(text)?, text, self.extensions)?;
+        let statements = parse::split(text)?;
+        let script = Script::read(&statements, text, self.extensions)?;
         if let Some(setting) =
             script.settings.options.0.iter().find(|setting| is_of_job(&setting.name))
         {
@@ -221,7 +222,10 @@ impl<'a> Sql<'a> {
         }
 
         // A program builds its job only once, before anybody knows which plan its state has.
-        let plan = script.plan(reader, &self.prefix, Edition::First)?;
+        let mut plan = script.plan(reader, &self.prefix, Edition::First)?;
+        if let Some(border) = borders::of_sync(&statements).first() {
+            plan.warnings.push(borders::warning_at(&statements, *border, "a program has one job"));
+        }
         self.env.once(|| script.print_reports())?;
         plan.check_runs(true)?;
         plan.warnings.iter().for_each(|warning| tidegate::eprintln!("warning: {warning}"));

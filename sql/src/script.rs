@@ -1,8 +1,12 @@
 //! The statements of one job, and the plan of their queries.
 
+pub mod borders;
+mod earlier;
 mod reading;
 mod reports;
 mod variables;
+
+pub use earlier::QueryColumns;
 
 use crate::catalog::{Catalog, CatalogTable, tables_in};
 use crate::functions::Functions;
@@ -15,6 +19,8 @@ use crate::steps::{Insertion, Planner, Query, Wish};
 use crate::tables::secrets::without_secrets;
 use crate::tables::{CONNECTORS, Listed, Table};
 use arrow::datatypes::Fields;
+use borders::DML_SYNC;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidegate_engine::error::catch;
 
@@ -67,6 +73,12 @@ pub struct Script {
     /// The text without those.
     pub shown: String,
     warnings: Vec<String>,
+    /// The columns of its last new `CREATE TABLE .. AS`.
+    pub query_columns: Option<QueryColumns>,
+    /// The names that its new statements may use.
+    used_names: BTreeSet<String>,
+    /// The functions that a program or a `CREATE FUNCTION` has named.
+    user_functions: BTreeSet<String>,
 }
 
 struct WrittenQuery {
@@ -92,6 +104,9 @@ impl Script {
             literal_secrets: Vec::new(),
             shown: String::new(),
             warnings: Vec::new(),
+            query_columns: None,
+            used_names: BTreeSet::new(),
+            user_functions: BTreeSet::new(),
         })
     }
 
@@ -125,16 +140,15 @@ impl Script {
         }
     }
 
-    /// Returns `true` if its `SELECT` must wait for an `INSERT` before it.
-    pub fn reads_own_output(&self) -> bool {
+    /// Returns `true` if a table of its `SELECT` depends on the target of an `INSERT` before that.
+    pub fn reads_after_insert(&self, depends: fn(&Table, &Table) -> bool) -> bool {
         let mut written = Vec::new();
         for WrittenQuery { target, .. } in &self.queries {
             match target {
-                Target::Table(table, _) => written.push(table),
+                Target::Table(table, _) => written.push(&**table),
                 Target::Reader(query) => {
-                    let is_output = |read: &Arc<Table>| {
-                        written.iter().any(|table| read.may_read_output_of(table))
-                    };
+                    let is_output =
+                        |read: &Arc<Table>| written.iter().any(|table| depends(read, table));
                     return tables_in(query).iter().any(is_output);
                 }
             }
@@ -232,7 +246,7 @@ fn add_select(
 fn check_files(planner: &Planner<'_>, plan: &Plan) -> PlanResult {
     for (written, _) in &plan.inserts {
         if let Some(read) = planner.tables.iter().find(|read| read.reads_output_of(written)) {
-            refuse!(near: &written.name, "'{}' would read what '{}' writes in the same job; write somewhere else, or use a view", read.name, written.name);
+            refuse!(near: &written.name, "'{}' would read what '{}' writes in the same job; write somewhere else, or use a view, or run them in turn with SET '{DML_SYNC}' = 'true'", read.name, written.name);
         }
     }
     Ok(())

@@ -341,8 +341,37 @@ impl Table {
 
     /// Also returns `true` for another declaration of what seems to be the same topic or table.
     pub fn may_read_output_of(&self, written: &Table) -> bool {
-        let is_namesake = self.remote_name.is_some() && self.remote_name == written.remote_name;
+        let both = self
+            .connector_as::<postgres::Postgres>()
+            .zip(written.connector_as::<postgres::Postgres>());
+        let is_namesake = match both {
+            Some((own, written)) => {
+                own.table.trim_start_matches("public.")
+                    == written.table.trim_start_matches("public.")
+            }
+            None => self.remote_name.is_some() && self.remote_name == written.remote_name,
+        };
         self.reads_output_of(written) || is_namesake && self.is_bounded()
+    }
+
+    /// Returns `true` if it ends, and is in the kind of database or broker that another table writes.
+    pub fn is_in_system_of(&self, written: &Table) -> bool {
+        let [own, other] = [self, written].map(|table| (&*table.connector as &dyn Any).type_id());
+        own == other && self.is_bounded() && !self.has_files()
+    }
+
+    pub fn has_files(&self) -> bool {
+        self.connector_as::<files::Files>().is_some()
+    }
+
+    /// Returns `true` if it finishes its files at some age.
+    pub fn rolls_files(&self) -> bool {
+        self.connector_as().is_some_and(files::Files::rolls)
+    }
+
+    pub fn shares_pipe_with(&self, other: &Table) -> bool {
+        let both = self.connector_as::<files::Files>().zip(other.connector_as());
+        both.is_some_and(|(own, other)| own.shares_pipe_with(other))
     }
 
     pub fn shares_files_with(&self, written: &Table) -> bool {

@@ -1,9 +1,9 @@
 //! Adds, finds and forgets the tables and views of a script.
 
-use super::names::FullName;
+use super::names::{FullName, Mark};
 use super::{Catalog, CatalogTable, View};
 use crate::options::Setting;
-use crate::parse::{Object, TableDefinition};
+use crate::parse::{Object, Statement, TableDefinition};
 use crate::problem::{PlanResult, Problem, refuse};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -43,6 +43,43 @@ impl Catalog {
     pub fn add(&mut self, table: CatalogTable) -> PlanResult {
         let path = [table.table.name.clone()];
         self.insert(&path, Entry { named: Named::Table(Arc::new(table), None), declaration: None })
+    }
+
+    /// Adds a view whose queries fail, because `changed` is no longer what it has read.
+    pub fn add_outdated_view(
+        &mut self,
+        path: &[String],
+        changed: String,
+        statement: &Statement,
+    ) -> PlanResult {
+        let declaration = Some(statement.text.clone());
+        self.insert(path, Entry { named: Named::OutdatedView(changed), declaration })
+    }
+
+    /// Prepares the `CREATE` of a table or a view, and returns `true` if its name is free.
+    pub fn make_room(&mut self, path: &[String], may_keep: bool) -> bool {
+        let name = self.namespaces.resolve(path);
+        if !may_keep && self.namespaces.marks.get(&name) == Some(&Mark::Spared) {
+            self.entries.remove(&name);
+            self.outdate_views();
+        }
+
+        let is_free = !self.has(path);
+        if is_free {
+            self.namespaces.marks.remove(&name);
+        }
+        is_free
+    }
+
+    pub fn mark_as_temporary(&mut self, path: &[String]) {
+        self.namespaces.marks.insert(self.namespaces.resolve(path), Mark::Temporary);
+    }
+
+    /// Returns `true` if a `DROP TEMPORARY .. IF EXISTS` must leave a name, which is not temporary.
+    pub fn spare(&mut self, object: Object, path: &[String]) -> bool {
+        let name = self.namespaces.resolve(path);
+        matches!(object, Object::Table | Object::View)
+            && *self.namespaces.marks.entry(name).or_insert(Mark::Spared) == Mark::Spared
     }
 
     pub fn entry(&self, path: &[String]) -> PlanResult<&Entry> {
@@ -100,7 +137,17 @@ impl Catalog {
     pub fn rename(&mut self, old: &[String], new: &[String]) -> PlanResult {
         let entry = Entry { declaration: None, ..self.entry(old)?.clone() };
         self.forget(Object::Table, old)?;
-        self.insert(new, entry)
+
+        // The new name takes the parts that it lacks from the old one.
+        let old = self.namespaces.resolve(old);
+        let new = [&old.database[..3 - new.len()], new].concat();
+        self.make_room(&new, false);
+        self.insert(&new, entry)?;
+
+        if self.namespaces.marks.remove(&old) == Some(Mark::Temporary) {
+            self.mark_as_temporary(&new);
+        }
+        Ok(())
     }
 
     /// A view has the plan of its query, so it would go on reading what a name has meant.

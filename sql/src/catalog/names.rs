@@ -31,7 +31,16 @@ impl fmt::Display for FullName {
     }
 }
 
+/// The effect that `TEMPORARY` has had on a table or a view.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Mark {
+    Temporary,
+    /// A `DROP TEMPORARY .. IF EXISTS` has left it. A script that then creates the name means to replace it.
+    Spared,
+}
+
 pub struct Namespaces {
+    pub marks: BTreeMap<FullName, Mark>,
     pub catalogs: BTreeMap<String, Options>,
     pub databases: BTreeSet<Database>,
     pub current: Database,
@@ -41,6 +50,7 @@ impl Default for Namespaces {
     fn default() -> Self {
         let current = [DEFAULT_CATALOG, DEFAULT_DATABASE].map(str::to_owned);
         Namespaces {
+            marks: BTreeMap::new(),
             catalogs: [(DEFAULT_CATALOG.to_owned(), Options::default())].into(),
             databases: [current.clone()].into(),
             current,

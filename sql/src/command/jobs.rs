@@ -1,16 +1,17 @@
-//! Runs a script: as one job if that is possible, and otherwise as several in turn.
+//! Runs one job of a script.
 
-use super::Arguments;
+use super::endless_files::Finishing;
 use super::name::{self, Search};
+use super::turns::Turn;
+use super::{Arguments, starts_job};
 use crate::answer::{Notation, Printer};
 use crate::job::Builder;
-use crate::parse::{Purpose, Statement};
 use crate::plan::Plan;
 use crate::problem::{PlanResult, Problem, refuse};
-use crate::script::{Extensions, Reader, Script};
+use crate::script::{Reader, Script};
 use crate::settings::{CHECKPOINT_FOLDER, CHECKPOINT_INTERVAL, Edition};
-use crate::tables::Table;
-use std::sync::Arc;
+use std::ops::ControlFlow;
+use std::path::PathBuf;
 use tempfile::TempDir;
 use tidegate::JOB_NAME_VARIABLE;
 use tidegate::actors::remote::WorkerCommand;
@@ -18,54 +19,29 @@ use tidegate::config::Config;
 use tidegate::eprintln;
 use tidegate::prelude::*;
 
-/// Each job reads all declarations before it again.
-const MAX_JOBS: usize = 100;
+const SAVEPOINT_FOLDER: &str = "execution.checkpointing.savepoint-dir";
+
+/// Returns the folder that the command line names, or else the script or the configuration.
+fn folder_of(given: &Option<PathBuf>, key: &str, script: &Script) -> PlanResult<Option<PathBuf>> {
+    let config = Config::of_process().map_err(Problem::new)?;
+    let set = script.settings.options.text(key).or(config.text(key).map(str::to_owned));
+    Ok(given.clone().or(set.map(PathBuf::from)))
+}
 
 impl Arguments {
-    /// Returns the jobs of a script that runs in this process.
-    pub(super) fn jobs_of(&self, statements: &[Statement], text: &str) -> PlanResult<Vec<Script>> {
-        let read = |statements: &[Statement]| Script::read(statements, text, Extensions::default());
-        let reader = Reader::Terminal { has_checkpoints: false };
-
-        let selects = statements.iter().filter(|statement| statement.purpose() == Purpose::Selects);
-        if selects.count() < 2 {
-            let script = read(statements)?;
-            if !script.reads_own_output() {
-                return Ok(vec![script]);
-            }
-        }
-
-        let turns = in_turns(statements)?;
-        let mut jobs = Vec::new();
-        let mut problems = Vec::new();
-        let mut written = Vec::new();
-        for turn in &turns {
-            let script = read(turn)?;
-            let is_last = jobs.len() + 1 == turns.len();
-            let checked = script.plan(&reader, "", Edition::Present).and_then(|plan| {
-                if !is_last && !plan.ends() {
-                    refuse!("this query never ends, so the next one would never start; give a SELECT a LIMIT, or paste the script into the shell, `tidegate sql`");
-                }
-                if turns.len() > 1 && self.has_checkpoint_folder(&script)? {
-                    refuse!("queries that run in turn can't resume from checkpoints; run them one by one, or without a folder of checkpoints");
-                }
-                check_new_targets(&plan, &mut written)
-            });
-            problems.extend(checked.err().map(|problem| turn[turn.len() - 1].locate(problem)));
-            jobs.push(script);
-        }
-        Problem::all(problems).map(|()| jobs)
+    pub(super) fn checkpoint_folder(&self, script: &Script) -> PlanResult<Option<PathBuf>> {
+        folder_of(&self.job.checkpoints.checkpoint_dir, CHECKPOINT_FOLDER, script)
     }
 
-    pub(super) fn has_checkpoint_folder(&self, script: &Script) -> PlanResult<bool> {
-        Ok(self.job.checkpoints.checkpoint_dir.is_some()
-            || script.settings.options.get(CHECKPOINT_FOLDER).is_some()
-            || Config::of_process().map_err(Problem::new)?.text(CHECKPOINT_FOLDER).is_some())
+    pub(super) fn has_savepoint_folder(&self, script: &Script) -> PlanResult<bool> {
+        Ok(folder_of(&self.job.checkpoints.savepoint_dir, SAVEPOINT_FOLDER, script)?.is_some())
     }
 
-    /// Runs or checks one job.
-    pub(super) fn run_job(&self, script: &Script) -> Result {
-        let has_checkpoints = self.has_checkpoint_folder(script)?;
+    /// Runs or checks one job. Breaks if a savepoint has stopped it, so that later jobs don't start.
+    pub(super) fn run_job(&self, turn: &Turn) -> Result<ControlFlow<()>> {
+        let Turn { script, saving, .. } = turn;
+        let has_checkpoints = self.checkpoint_folder(script)?.is_some()
+            || saving.as_ref().is_some_and(|saving| saving.folder.is_some());
         let reader = if self.is_submitted() {
             Reader::Nobody(
                 "on a cluster, nobody would see the answer of a SELECT; write it to a table with INSERT INTO",
@@ -76,40 +52,55 @@ impl Arguments {
         let plan = script.plan(&reader, "", Edition::Present)?;
         plan.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
 
-        let (mut env, _temporary) = self.environment(script, &plan, has_checkpoints)?;
+        let (mut env, temporary) = self.environment(turn, &plan, has_checkpoints)?;
         if !self.check && self.job.plan.is_none() {
             env.once(|| script.print_reports())?;
         }
         if plan.is_empty() && !script.reports.is_empty() && !self.is_submitted() {
-            return Ok(());
+            return Ok(ControlFlow::Continue(()));
         }
         plan.check_runs(env.has_saved_state() || self.has_other_processes())?;
 
+        let finishing = if !self.check && starts_job(&env) {
+            Finishing::of(self, &env, &plan, self.has_savepoint_folder(script)?)
+        } else {
+            Finishing::default()
+        };
         let may_have_other_state = plan.differs_from_first_edition && env.has_saved_state();
         if may_have_other_state && let Ok(earlier) = script.plan(&reader, "", Edition::First) {
-            self.add_operators(&env, script, earlier)?;
+            self.add_operators(&env, turn, earlier, &finishing)?;
             env.keep_as_earlier_plan();
         }
-        let name = self.name_job(&mut env, script, &plan)?;
-        self.add_operators(&env, script, plan)?;
+        let name = match saving {
+            Some(saving) => saving.name.clone(),
+            None => self.name_job(&mut env, script, &plan)?,
+        };
+        self.add_operators(&env, turn, plan, &finishing)?;
 
         if self.check {
             env.graph(&name)?;
-        } else {
-            warn_of_late_rows(env.execute(&name)?.late());
+            return Ok(ControlFlow::Continue(()));
         }
-        Ok(())
+        let result = finishing.execute(&env, &name)?;
+        warn_of_late_rows(result.late());
+
+        drop(temporary);
+        finishing.pass_on_signal()?;
+        Ok(result.savepoint.map_or(ControlFlow::Continue(()), |_| ControlFlow::Break(())))
     }
 
     /// Returns the name of the job, and passes it on to workers, which must not search again.
     fn name_job(&self, env: &mut StreamEnv, script: &Script, plan: &Plan) -> Result<String> {
-        let mut continued = None;
+        let mut continued = Ok(None);
         if let Some(mut search) = Search::new(env, script, plan) {
             search.may_drop = self.job.checkpoints.allow_non_restored_state;
             search.has_neighbours = self.for_shell;
-            continued = search.run()?;
+            continued = search.run();
         }
-        let Some(name) = continued else { return Ok(name::of_new_job(script, plan)) };
+        if !self.for_shell && !matches!(continued, Ok(Some(_))) {
+            name::check_not_run_in_turn(env, script, plan)?;
+        }
+        let Some(name) = continued? else { return Ok(name::of_new_job(script, plan)) };
 
         if let Some(workers) = &mut env.run_settings_mut().workers {
             let arguments = std::env::args_os().skip(1);
@@ -124,12 +115,16 @@ impl Arguments {
     /// Also returns the temporary folder of a job that has an interval of checkpoints, but no place for them.
     fn environment(
         &self,
-        script: &Script,
+        Turn { script, saving, .. }: &Turn,
         plan: &Plan,
         has_folder: bool,
     ) -> PlanResult<(StreamEnv, Option<TempDir>)> {
         let mut job = self.job.clone();
         job.env.extend(script.variables.iter().cloned());
+        if let Some(saving) = saving {
+            job.checkpoints.checkpoint_dir = saving.folder.clone();
+            job.checkpoints.restore = saving.restore.clone();
+        }
 
         let mut temporary = None;
         if let Some(interval) =
@@ -179,60 +174,28 @@ impl Arguments {
         ))
     }
 
-    fn add_operators(&self, env: &StreamEnv, script: &Script, plan: Plan) -> Result {
-        let mut builder = Builder::new(env, script, String::new());
-        // A LIMIT must not end the input of other statements.
-        let stop = plan.inserts.is_empty().then(|| builder.stop.clone());
+    fn add_operators(
+        &self,
+        env: &StreamEnv,
+        turn: &Turn,
+        plan: Plan,
+        finishing: &Finishing,
+    ) -> Result {
+        let mut builder = Builder::new(env, &turn.script, String::new());
+        builder.roll_interval = finishing.roll_interval;
+        builder.interruption = finishing.stop();
+        if let Some(saving) = &turn.saving {
+            builder.sink_parameters = saving.parameters();
+        }
 
         if let Some(answer) = builder.add(plan, Default::default())? {
             let notation = Notation { format: self.format, escape_formulas: self.escape_formulas };
-            let printer = Printer::new(&answer, notation, stop);
+            let printer = Printer::new(&answer, notation, builder.stop.clone());
             let lines = builder.answer(answer).global().operate("answer", printer).parallelism(1);
             lines.sink("print", Print::new());
         }
         Ok(())
     }
-}
-
-/// A sink refuses the files of an earlier job, which would end the script halfway.
-fn check_new_targets(plan: &Plan, written: &mut Vec<Arc<Table>>) -> PlanResult {
-    let targets = plan.inserts.iter().map(|(table, _)| table);
-    let is_used = |table: &&Arc<Table>| {
-        written.iter().any(|earlier| {
-            table.shares_files_with(earlier) && earlier.remote_name == table.remote_name
-        })
-    };
-    if let Some(table) = targets.clone().find(is_used) {
-        refuse!(
-            "an earlier job of this script writes the files of '{}'; put its INSERTs next to each other",
-            table.name
-        );
-    }
-
-    written.extend(targets.cloned());
-    Ok(())
-}
-
-/// Returns the statements of each job. A `SELECT` is one, and so are the `INSERT`s between two of them.
-fn in_turns(statements: &[Statement]) -> PlanResult<Vec<Vec<Statement>>> {
-    let queries: Vec<_> =
-        (0..statements.len()).filter(|index| statements[*index].purpose().runs()).collect();
-    let writes = |index: &usize| statements[*index].purpose() != Purpose::Selects;
-    let jobs = queries.chunk_by(|one, next| writes(one) && writes(next));
-
-    let mut ends: Vec<_> = jobs.map(|job| job[job.len() - 1] + 1).collect();
-    if ends.len() > MAX_JOBS {
-        refuse!("the script has more than {MAX_JOBS} queries that run in turn; split it");
-    }
-    ends.pop();
-    ends.push(statements.len());
-
-    let starts = std::iter::once(0).chain(ends.clone());
-    let turn = |(start, end)| {
-        let earlier = statements[..start].iter().filter_map(Statement::for_later_jobs);
-        earlier.chain(statements[start..end].iter().cloned()).collect()
-    };
-    Ok(starts.zip(ends).map(turn).collect())
 }
 
 fn warn_of_late_rows(count: u64) {

@@ -2,7 +2,8 @@
 
 use super::{Arguments, name, read_file};
 use crate::parse::{self, Purpose, Statement};
-use crate::script::{Extensions, Reader, Script};
+use crate::problem::Problem;
+use crate::script::{Extensions, QueryColumns, Reader, Script};
 use crate::settings::Edition;
 use crate::tables::inference::INTERRUPTED;
 use rustyline::DefaultEditor;
@@ -18,19 +19,25 @@ const HELP: &str =
     "End each statement with a semicolon. Ctrl-C ends a query, and Ctrl-D or QUIT the shell.
 An INSERT that never ends runs in the background: SHOW JOBS lists those, and STOP JOB 1 ends one.";
 
-/// The statements of a job on their way to its process, each with its [`Statement::has_run`].
-type Handed = Vec<(String, bool)>;
+/// The time that a stopped job has to finish its files.
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The statements of a job on their way to its process, each with its [`Statement::has_run`] and [`Statement::query_columns`].
+type Handed = Vec<(String, bool, Option<QueryColumns>)>;
 
 /// A job in the background.
 struct Job {
     name: String,
     targets: Vec<String>,
     process: Child,
+    /// The index of its `CREATE TABLE .. AS` among the declarations, until the job fails.
+    declaration: Option<usize>,
 }
 
 #[derive(Default)]
 struct Shell {
-    declarations: Vec<Statement>,
+    /// The statements that later ones depend on. One whose job has failed is `None`.
+    declarations: Vec<Option<Statement>>,
     /// The `INSERT`s of a statement set that has not ended yet.
     open_set: Option<Vec<Statement>>,
     /// The jobs in the background, numbered from 1.
@@ -61,9 +68,19 @@ pub(super) fn run(arguments: &Arguments) -> Result {
 
     let mut typed = String::new();
     while !shell.has_quit {
-        match editor.readline(if typed.is_empty() { "sql> " } else { "...> " }) {
+        let prompt = match shell.open_set {
+            _ if !typed.is_empty() => "...> ",
+            Some(_) => "set> ",
+            None => "sql> ",
+        };
+        match editor.readline(prompt) {
             Ok(line) => typed += &(line + "\n"),
-            Err(ReadlineError::Interrupted) => typed.clear(),
+            Err(ReadlineError::Interrupted) => {
+                typed.clear();
+                if shell.open_set.take().is_some() {
+                    eprintln!("the statement set is dropped");
+                }
+            }
             Err(ReadlineError::Eof) => break,
             Err(error) => return Err(failed(&error)),
         }
@@ -86,29 +103,56 @@ impl Shell {
             let capitals = statement.text.to_uppercase();
             match capitals.split_whitespace().collect::<Vec<_>>()[..] {
                 _ if self.has_quit || self.has_failed => break,
-                ["QUIT" | "EXIT"] => self.has_quit = true,
+                _ if statement.quits() => self.has_quit = true,
                 ["HELP"] => eprintln!("{HELP}"),
                 ["SHOW", "JOBS"] => self.show_jobs()?,
                 ["STOP", "JOB", number] => self.stop_job(number.trim_matches('\''))?,
-                ["BEGIN" | "EXECUTE", "STATEMENT", "SET", ..] => {
-                    self.open_set = Some(vec![statement])
+                _ if statement.closes_set()
+                    && let Some(set) = self.open_set.take() =>
+                {
+                    self.execute(set)?
                 }
-                ["END"] if let Some(set) = self.open_set.take() => self.execute(set)?,
-                _ if let Some(set) = &mut self.open_set => set.push(statement),
+                _ if let Some(set) = &mut self.open_set => {
+                    if statement.purpose() != Purpose::Inserts || statement.opens_set() {
+                        let reason = "a statement set takes only INSERT INTO; run the set with END, or drop it with Ctrl-C";
+                        return Err(statement.locate(Problem::new(reason)).into());
+                    }
+                    set.push(statement);
+                }
+                _ if statement.opens_set() => self.open_set = Some(vec![statement]),
                 _ => self.execute(vec![statement])?,
             }
         }
         Ok(())
     }
 
+    /// Forgets the tables whose `CREATE TABLE .. AS` has failed in the background. A job that was stopped has no exit code, or 0.
+    fn forget_failed_tables(&mut self) -> Result {
+        for job in &mut self.jobs {
+            let code = job.process.try_wait()?.and_then(|status| status.code());
+            if code.is_some_and(|code| (1..128).contains(&code))
+                && let Some(index) = job.declaration.take()
+            {
+                self.declarations[index] = None;
+            }
+        }
+        Ok(())
+    }
+
     fn execute(&mut self, new: Vec<Statement>) -> Result {
-        let all = [&self.declarations[..], &new].concat();
+        self.forget_failed_tables()?;
+        let all: Vec<_> = self.declarations.iter().flatten().chain(&new).cloned().collect();
         let script = Script::read(&all, "", Extensions::default())?;
         let plan =
             script.plan(&Reader::Terminal { has_checkpoints: false }, "", Edition::Present)?;
-        self.declarations.extend(new.iter().filter_map(Statement::for_later_jobs));
+        // A statement set declares nothing.
+        let mut declaration = new[0].for_later_jobs().filter(|first| !first.opens_set());
+        if let Some(declaration) = &mut declaration {
+            declaration.query_columns = script.query_columns.clone();
+        }
 
         if plan.is_empty() {
+            self.declarations.extend(declaration.map(Some));
             plan.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
             return script.print_reports();
         }
@@ -124,7 +168,12 @@ impl Shell {
         })?;
 
         if is_in_background {
-            self.jobs.push(Job { name: own_name.unwrap_or(usual_name), targets, process: job });
+            self.jobs.push(Job {
+                name: own_name.unwrap_or(usual_name),
+                targets,
+                process: job,
+                declaration: declaration.is_some().then_some(self.declarations.len()),
+            });
             eprintln!(
                 "job {0} runs in the background, until STOP JOB {0} or the end of the shell",
                 self.jobs.len()
@@ -134,6 +183,8 @@ impl Shell {
             let _input = job.stdin.take();
             self.has_failed = !job.wait()?.success();
         }
+
+        self.declarations.extend(declaration.filter(|_| !self.has_failed).map(Some));
         Ok(())
     }
 
@@ -199,8 +250,9 @@ fn start(
     }
 
     let mut job = command.spawn()?;
-    let handed: Handed =
-        statements.iter().map(|statement| (statement.text.clone(), statement.has_run)).collect();
+    let handed: Handed = (statements.iter().cloned())
+        .map(|statement| (statement.text, statement.has_run, statement.query_columns))
+        .collect();
     writeln!(job.stdin.as_ref().expect("it is a pipe"), "{}", serde_json::json!(handed))
         .inspect_err(|_| _ = job.wait())?;
     Ok(job)
@@ -213,9 +265,10 @@ pub(super) fn run_job(arguments: &Arguments) -> Result {
 
     let mut statements = Vec::new();
     let mut whole = String::new();
-    for (text, has_run) in handed {
+    for (text, has_run, query_columns) in handed {
         for mut statement in parse::split(&text)? {
             statement.has_run = has_run;
+            statement.query_columns = query_columns.clone();
             statements.push(statement);
         }
         whole += &(text + ";\n");
@@ -223,7 +276,12 @@ pub(super) fn run_job(arguments: &Arguments) -> Result {
 
     std::thread::Builder::new().name("shell".to_owned()).spawn(|| {
         _ = io::copy(&mut io::stdin(), &mut io::sink());
+        _ = signal_hook::low_level::raise(SIGINT);
+
+        // The shell waits for the end, and Ctrl-C doesn't reach a job in the background.
+        std::thread::park_timeout(STOP_TIMEOUT);
+        eprintln!("warning: the job has not stopped within {STOP_TIMEOUT:?}, so its last rows may be missing");
         signal_hook::low_level::raise(SIGINT)
     })?;
-    arguments.run_job(&Script::read(&statements, &whole, Extensions::default())?)
+    arguments.run_job(&Script::read(&statements, &whole, Extensions::default())?.into()).map(drop)
 }

@@ -22,11 +22,13 @@ pub enum Command {
         name: Path,
         content: Content,
         may_exist: bool,
+        is_temporary: bool,
     },
     Drop {
         object: Object,
         name: Path,
         may_lack: bool,
+        is_temporary: bool,
     },
     /// `ALTER TABLE`, with the parts that it adds or replaces.
     Alter(Path, Box<TableDefinition>),
@@ -40,7 +42,7 @@ pub enum Command {
     /// Takes back one setting, or all.
     Reset(Option<String>),
     Ignored(&'static str),
-    /// The frame of a statement set. All `INSERT`s of a script run as one job anyway.
+    /// The frame of a statement set, or `QUIT`. They only decide which statements a job gets.
     Nothing,
 }
 
@@ -87,6 +89,7 @@ pub struct Insert {
 pub enum Shown {
     /// All names of a kind, in the current database or catalog unless the path has another.
     All(Object, Path, NameFilter),
+    UserFunctions(NameFilter),
     Catalog(String),
     Current(Object),
     Columns(Path),
@@ -108,6 +111,10 @@ pub struct CommandParser<'p, 'a> {
 impl CommandParser<'_, '_> {
     pub fn command(&mut self) -> PlanResult<Command> {
         let frames = ["EXECUTE STATEMENT SET BEGIN", "BEGIN STATEMENT SET", "END"];
+        if self.statement.quits() {
+            self.skip_rest();
+            return Ok(Command::Nothing);
+        }
         if self.take_any(&frames).is_some() && self.is_at_end() {
             return Ok(Command::Nothing);
         }
@@ -209,6 +216,7 @@ impl CommandParser<'_, '_> {
     }
 
     fn create(&mut self) -> PlanResult<Command> {
+        let is_temporary = self.take("TEMPORARY");
         let object = self.object("")?;
         let may_exist = self.take("IF NOT EXISTS");
         let name = path(self.parser)?;
@@ -239,15 +247,16 @@ impl CommandParser<'_, '_> {
                 Content::Function
             }
         };
-        Ok(Command::Create { name, content, may_exist })
+        Ok(Command::Create { name, content, may_exist, is_temporary })
     }
 
     fn forget(&mut self) -> PlanResult<Command> {
+        let is_temporary = self.take("TEMPORARY");
         let object = self.object("")?;
         let may_lack = self.take("IF EXISTS");
         let name = path(self.parser)?;
         self.take_any(&["CASCADE", "RESTRICT"]);
-        Ok(Command::Drop { object, name, may_lack })
+        Ok(Command::Drop { object, name, may_lack, is_temporary })
     }
 
     fn alter(&mut self) -> PlanResult<Command> {
@@ -285,6 +294,7 @@ impl CommandParser<'_, '_> {
             "CURRENT CATALOG",
             "CURRENT DATABASE",
             "JARS",
+            "USER FUNCTIONS",
             "MODULES",
             "FULL MODULES",
             "CREATE TABLE",
@@ -295,6 +305,11 @@ impl CommandParser<'_, '_> {
             Some("CURRENT CATALOG") => Ok(Shown::Current(Object::Catalog)),
             Some("CURRENT DATABASE") => Ok(Shown::Current(Object::Database)),
             Some("JARS") => Ok(Shown::Jars),
+            Some("USER FUNCTIONS") => {
+                // Functions belong to no database.
+                self.take_any(&["FROM", "IN"]).map(|_| path(self.parser)).transpose()?;
+                Ok(Shown::UserFunctions(NameFilter::parse(self.parser)?))
+            }
             Some("MODULES" | "FULL MODULES") => Ok(Shown::Modules),
             Some("CREATE TABLE" | "CREATE VIEW") => Ok(Shown::Declaration(path(self.parser)?)),
             Some(_) => self.described(),

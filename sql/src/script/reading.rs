@@ -2,13 +2,11 @@
 
 mod twin;
 
-use super::{Extensions, Script, Target, WrittenQuery, variables};
+use super::{Extensions, Script, Target, WrittenQuery, earlier, variables};
 use crate::catalog::Catalog;
 use crate::functions::Functions;
 use crate::options::{Options, Setting};
-use crate::parse::{
-    Command, Content, Insert, Object, Path, Purpose, Query, Statement, TableDefinition,
-};
+use crate::parse::{Command, Content, Insert, Object, Purpose, Query, Statement, TableDefinition};
 use crate::problem::{PlanResult, refuse};
 use crate::settings::{Settings, present_name, translate};
 use crate::steps::Insertion;
@@ -20,6 +18,11 @@ impl Script {
     pub(super) fn of(statements: &[Statement], extensions: Extensions) -> PlanResult<Self> {
         let mut script =
             Script::new(Catalog::new(Functions::default(), extensions.connectors.clone()))?;
+
+        let functions = &extensions.functions;
+        script.used_names = earlier::used_names(statements);
+        script.user_functions =
+            functions.names().into_iter().filter(|name| functions.get(name).is_some()).collect();
 
         // Types and functions depend on the time zone, so the settings come first.
         script.read_settings(statements);
@@ -47,10 +50,11 @@ impl Script {
             };
             let is_consequence =
                 problem.word.as_ref().is_some_and(|word| undeclared.contains(word));
-            if !is_consequence {
+            // An earlier statement was valid, but may name a table whose job has failed since.
+            if !is_consequence && !statement.has_run {
                 script.problems.push(statement.locate(problem));
             }
-            undeclared.extend(statement.created_name());
+            undeclared.extend(statement.created_name().filter(|_| !statement.has_run));
         }
         Ok(script)
     }
@@ -164,13 +168,26 @@ impl Script {
             Command::Ignored(words) => {
                 self.catalog.warnings().push(format!("{words} has no effect"))
             }
-            Command::Create { name, content, may_exist } => {
-                self.create(name, content, may_exist, statement)?
+            Command::Create { name, content, may_exist, is_temporary } => {
+                let is_entry = matches!(content, Content::Table(..) | Content::View(..));
+                let is_new = is_entry && self.catalog.make_room(&name, may_exist && !is_temporary);
+                self.create(&name, content, may_exist, statement)?;
+                if is_new && is_temporary {
+                    self.catalog.mark_as_temporary(&name);
+                }
             }
-            Command::Drop { object, name, may_lack: true } => {
-                _ = self.catalog.forget(object, &name)
+            Command::Drop { object, name, may_lack, is_temporary } => {
+                if object == Object::Function {
+                    self.user_functions.remove(&name[name.len() - 1].to_lowercase());
+                }
+                let is_spared = may_lack && is_temporary && self.catalog.spare(object, &name);
+                if !is_spared
+                    && let Err(problem) = self.catalog.forget(object, &name)
+                    && !may_lack
+                {
+                    return Err(problem);
+                }
             }
-            Command::Drop { object, name, .. } => self.catalog.forget(object, &name)?,
             Command::Rename(old, new) => self.catalog.rename(&old, &new)?,
             Command::Alter(name, mut changes) => {
                 self.expand(&mut changes.options)?;
@@ -221,29 +238,32 @@ impl Script {
 
     fn create(
         &mut self,
-        name: Path,
+        name: &[String],
         content: Content,
         may_exist: bool,
         statement: &Statement,
     ) -> PlanResult {
         match content {
-            Content::Table(_, Some(_)) if may_exist && self.catalog.has(&name) => {
+            Content::Table(_, Some(_)) if may_exist && self.catalog.has(name) => {
                 refuse!("'{}' exists already; write to it with INSERT INTO", name.join("."))
             }
-            Content::Table(mut definition, _) if may_exist && self.catalog.has(&name) => {
+            Content::Table(mut definition, _) if may_exist && self.catalog.has(name) => {
                 // Its variables need no values, but they stand in options.
                 let used = definition.options.iter_mut().filter_map(|option| option.expand().ok());
                 self.variables.extend(used.flatten());
                 Ok(())
             }
-            Content::View(..) if may_exist && self.catalog.has(&name) => Ok(()),
+            Content::View(..) if may_exist && self.catalog.has(name) => Ok(()),
             Content::Table(definition, query) => {
-                self.create_table(&name, *definition, query, statement)
+                self.create_table(name, *definition, query, statement)
+            }
+            Content::View(columns, query) if statement.has_run => {
+                self.add_earlier_view(name, &columns, query, statement)
             }
             Content::View(columns, query) => {
-                self.catalog.add_view(&name, &columns, query, statement)
+                self.catalog.add_view(name, &columns, query, statement)
             }
-            Content::Database => self.catalog.namespaces.add_database(&name, may_exist),
+            Content::Database => self.catalog.namespaces.add_database(name, may_exist),
             Content::Catalog(mut options) => {
                 self.expand(&mut options)?;
                 self.catalog.namespaces.add_catalog(&name.join("."), options, may_exist)
@@ -253,6 +273,7 @@ impl Script {
                 if self.catalog.functions.get(&name.to_lowercase()).is_none() {
                     refuse!(near: name, "the function '{name}' can't be loaded from Java; write it in Rust, and add it with Sql::function(..)");
                 }
+                self.user_functions.insert(name.to_lowercase());
                 Ok(())
             }
         }
@@ -268,17 +289,21 @@ impl Script {
         self.expand(&mut definition.options)?;
         let Some(query) = query else { return self.catalog.define(name, definition, statement) };
 
+        if statement.has_run {
+            definition.add_results(&self.earlier_columns(query, statement)?);
+            return self.catalog.define(name, definition, statement);
+        }
+
         let query = self.catalog.plan(query, None)?;
         let results = self.columns_of(&query)?;
         definition.add_results(&results);
         self.catalog.define(name, definition, statement)?;
+        self.keep_columns(&results);
 
-        if !statement.has_run {
-            let columns = results.iter().map(|column| column.name().clone()).collect();
-            let insertion = Insertion { columns, partition: Vec::new(), query };
-            let target = Target::Table(self.catalog.target(name, &[])?, insertion);
-            self.queries.push(WrittenQuery { statement: statement.clone(), target });
-        }
+        let columns = results.iter().map(|column| column.name().clone()).collect();
+        let insertion = Insertion { columns, partition: Vec::new(), query };
+        let target = Target::Table(self.catalog.target(name, &[])?, insertion);
+        self.queries.push(WrittenQuery { statement: statement.clone(), target });
         Ok(())
     }
 

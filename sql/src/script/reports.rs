@@ -9,7 +9,7 @@ use crate::settings::Edition;
 use crate::shown::explanation::explain;
 use crate::steps::{Planner, Query};
 use crate::tables::secrets::without_secrets;
-use arrow::datatypes::{Field, Fields};
+use arrow::datatypes::{DataType, Field, Fields};
 use unicode_width::UnicodeWidthStr;
 
 const COLUMN_TITLES: [&str; 3] = ["name", "type", "notes"];
@@ -43,6 +43,10 @@ impl Script {
                 };
                 list(kind, names.into_iter().filter(|name| filter.accepts(name)))
             }
+            Shown::UserFunctions(filter) => list(
+                "function",
+                self.user_functions.iter().filter(|name| filter.accepts(name)).cloned(),
+            ),
             Shown::Catalog(name) => {
                 let [name, database] = namespaces.first_database(&name)?;
                 let kind = namespaces.foreign_type(&name).unwrap_or("generic_in_memory".to_owned());
@@ -88,9 +92,23 @@ impl Script {
         };
         let rows = columns.iter().map(|column| {
             let notes = table.map(|table| notes_on(table, column)).unwrap_or_default();
-            [column.name().clone(), types::declared_name(column.data_type()), notes]
+            [column.name().clone(), types::declared_name(&declarable(column.data_type())), notes]
         });
         Ok(aligned(COLUMN_TITLES, rows))
+    }
+}
+
+/// Replaces the type of `NULL`, which no declaration can name.
+fn declarable(data_type: &DataType) -> DataType {
+    match data_type {
+        DataType::Null => DataType::Utf8,
+        DataType::List(item) => types::list_like(item, declarable(item.data_type())),
+        DataType::Struct(fields) => {
+            let replace =
+                |field: &Field| field.clone().with_data_type(declarable(field.data_type()));
+            DataType::Struct(fields.iter().map(|field| replace(field)).collect())
+        }
+        other => other.clone(),
     }
 }
 

@@ -4,6 +4,7 @@ use super::OF_QUERIES;
 use super::job::{RESTART_DETAILS, is_of_job};
 use crate::options::{Setting, is_listed};
 use crate::problem::{PlanResult, Problem, refuse};
+use crate::script::borders::DML_SYNC;
 use tidegate::config::KEYS;
 
 /// Other and older names.
@@ -27,13 +28,8 @@ const RENAMED: [(&str, &str); 13] = [
 ];
 
 /// These are ignored without a warning, as so many scripts have them.
-const USUAL: &[&str] = &[
-    "sql-client.*",
-    "table.exec.mini-batch.*",
-    "table.optimizer.*",
-    "table.dml-sync",
-    "pipeline.object-reuse",
-];
+const USUAL: &[&str] =
+    &["sql-client.*", "table.exec.mini-batch.*", "table.optimizer.*", "pipeline.object-reuse"];
 
 /// Keys, the only value that is supported if there is one, and the way out.
 const REFUSED: &[(&[&str], &str, &str)] = &[
@@ -137,11 +133,17 @@ pub fn translate(mut setting: Setting, warnings: &mut Vec<String>) -> PlanResult
     let name = setting.name.as_str();
 
     let of_job = KEYS.iter().map(|key| key.name).filter(|name| is_of_job(name));
-    let applied: Vec<_> =
-        of_job.chain([OF_QUERIES, RESTART_DETAILS, &[super::JOB_NAME]].concat()).collect();
+    let applied: Vec<_> = of_job
+        .chain([OF_QUERIES, RESTART_DETAILS, &[super::JOB_NAME, DML_SYNC]].concat())
+        .collect();
     // This is Flink's way to ask for the default.
     if name.contains("parallelism") && setting.value == "-1" {
         return Ok(None);
+    }
+    if name == DML_SYNC
+        && let Err(problem) = setting.flag()
+    {
+        warnings.push(problem.to_string());
     }
     if applied.contains(&name) {
         return Ok(Some(setting));

@@ -153,6 +153,8 @@ pub struct Writing<'a> {
     pub has_folders: bool,
     /// The names that the job may have had with its statements in another order.
     pub job_names: &'a [String],
+    /// The age at which a file is finished, unless its table sets one.
+    pub roll_interval: Option<Duration>,
     pub on_error: OnError,
 }
 

@@ -12,7 +12,7 @@ use super::source::{Matching, Reading};
 use super::{Accepts, Rows, Table, avro_schema, inference, sink};
 use crate::options::Setting;
 use crate::problem::{PlanResult, refuse};
-use crate::row::layout::{Exactness, Layout, Notation, Rules, TableRow, Typing};
+use crate::row::layout::{Exactness, Layout, Notation, Rules, TableRow};
 use crate::row::text::{self, Style};
 use arrow::datatypes::{DataType, Fields};
 use parquet_schemas::ParquetSchemas;
@@ -67,6 +67,7 @@ const FORMATS: [(&str, Kind); 6] = [
 ];
 
 /// Files as a table.
+#[derive(Clone)]
 pub struct Files {
     path: String,
     format: Format,
@@ -168,6 +169,17 @@ impl Files {
 
     pub fn partitions(&self) -> &[String] {
         &self.partitions
+    }
+
+    /// Returns `true` if it finishes its files at some age.
+    pub fn rolls(&self) -> bool {
+        self.roll_interval.is_some()
+    }
+
+    /// Returns `true` if both read input that can be read only once.
+    pub fn shares_pipe_with(&self, other: &Files) -> bool {
+        let [own, other] = [self, other].map(|files| files.path.trim_start_matches("file://"));
+        inference::is_pipe(own) && resolved(own.as_ref()) == resolved(other.as_ref())
     }
 
     /// Returns the columns that its reader must take from folders. Parquet's does so by itself.
@@ -296,11 +308,8 @@ impl TableConnector for Files {
         let table = reading.table;
         let on_error = format.rules.on_error(&reading.on_error);
 
-        let mut rules = format.rules.clone();
-        if rules.typing == Typing::Inferred && reading.columns.len() == table.columns.len() {
-            rules.typing = Typing::InferredAndWhole;
-        }
-        let layout = |matching| reading.layout(&self.read_from_files(table), &rules, matching);
+        let layout =
+            |matching| reading.layout(&self.read_from_files(table), &format.rules, matching);
 
         Ok(match format.kind {
             Kind::Csv => {
@@ -341,10 +350,12 @@ impl TableConnector for Files {
         })
     }
 
-    fn write(
-        &self,
-        Writing { table, uid, rows, has_folders, .. }: Writing<'_>,
-    ) -> PlanResult<SinkHandle> {
+    fn write(&self, writing: Writing<'_>) -> PlanResult<SinkHandle> {
+        if !self.rolls() && writing.roll_interval.is_some() {
+            return Files { roll_interval: writing.roll_interval, ..self.clone() }.write(writing);
+        }
+
+        let Writing { table, uid, rows, has_folders, .. } = writing;
         let Files { path, format, .. } = self;
         format.check_writable(&[ENCODING, SKIP_LINES])?;
 

@@ -29,13 +29,22 @@ struct Inferred {
     columns: Vec<Field>,
     /// See [`Table::doubts`].
     doubts: Vec<(Option<usize>, String)>,
+    /// `true` for a topic, which may get more rows however few it has.
+    is_endless: bool,
 }
 
 impl Inferred {
     /// Adds a column with the type that its `cells` have, among `sampled` rows.
     fn add(&mut self, path: &str, name: &str, found: &DataType, cells: &[&str], sampled: usize) {
-        let has_more_rows = sampled == SAMPLE_ROWS;
-        if let Some(reason) = values::doubt_about(found, cells, has_more_rows) {
+        let has_more_rows = sampled == SAMPLE_ROWS || self.is_endless;
+        let reason = match found {
+            DataType::Null if sampled == SAMPLE_ROWS => {
+                Some("its first 5,000 rows have no value".to_owned())
+            }
+            DataType::Null if self.is_endless => Some("its rows so far have no value".to_owned()),
+            _ => values::doubt_about(found, cells),
+        };
+        if let Some(reason) = reason {
             let doubt = format!(
                 "the column '{name:.80}' of {path} is text, because {reason}, so it sorts 9 after 10; CAST it, or declare it with CREATE TABLE"
             );
@@ -66,7 +75,7 @@ pub fn table_of(path: &str) -> PlanResult<Table> {
         ),
     });
 
-    let Inferred { columns, doubts } = match format.kind {
+    let Inferred { columns, doubts, .. } = match format.kind {
         Kind::Csv => csv_columns::infer(path, &mut format)?,
         Kind::Json => json_columns::infer(path)?,
         _ => parquet_columns::infer(path)?,
@@ -80,7 +89,7 @@ pub fn table_of(path: &str) -> PlanResult<Table> {
     Ok(Table { doubts, ..Table::of(path, columns.into(), files) })
 }
 
-fn is_pipe(path: &str) -> bool {
+pub(super) fn is_pipe(path: &str) -> bool {
     path == "-" || std::fs::metadata(path).is_ok_and(|found| !found.is_file() && !found.is_dir())
 }
 

@@ -15,7 +15,7 @@ use super::source::{IntoChange, Matching, Reading, keep_read_fields};
 use super::{Accepts, Metadata, Rows, Table};
 use crate::options::{Options, Setting};
 use crate::problem::{PlanResult, refuse};
-use crate::row::layout::{KeyRow, Layout, Notation, Rules, TableRow};
+use crate::row::layout::{KeyRow, Layout, Notation, Rules, TableRow, Typing};
 use crate::row::types;
 use arrow::datatypes::{Field, Fields};
 use envelopes::Envelopes;
@@ -91,7 +91,7 @@ const FORMATS: [(&str, Kind); 10] = [
 ];
 
 /// A topic as a table.
-struct Kafka {
+pub(super) struct Kafka {
     is_upsert: bool,
     is_bounded: bool,
     value: Format,
@@ -173,6 +173,11 @@ impl Kafka {
             start: if is_upsert { StartingOffsets::Earliest } else { start(options)? },
             options: options.clone(),
         })
+    }
+
+    /// Notes that its columns come from a sample, which later messages may not fit.
+    pub(super) fn mark_as_inferred(&mut self) {
+        self.value.rules.typing = Typing::Inferred;
     }
 
     /// Returns a warning for each column whose microseconds the messages have no room for.

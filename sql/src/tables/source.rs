@@ -4,7 +4,7 @@ use super::columns::{Pushdown, Summarize};
 use super::folders::FolderColumn;
 use super::{Metadata, Rows, Table};
 use crate::problem::PlanResult;
-use crate::row::layout::{KeyRow, Layout, Rules, TableRow};
+use crate::row::layout::{KeyRow, Layout, Rules, TableRow, Typing};
 use crate::row::zones::{self, LocalZone};
 use crate::row::{Origin, Row, RowChange, Value};
 use std::sync::Arc;
@@ -23,11 +23,23 @@ const STOP_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Ends the sources of this process, once a reader has all rows that it wants.
 #[derive(Clone, Default)]
-pub struct Stop(Arc<AtomicBool>);
+pub struct Stop {
+    own: Arc<AtomicBool>,
+    other: Option<Arc<AtomicBool>>,
+}
 
 impl Stop {
     pub fn request(&self) {
-        self.0.store(true, Relaxed);
+        self.own.store(true, Relaxed);
+    }
+
+    pub fn is_requested(&self) -> bool {
+        self.own.load(Relaxed) || self.other.as_ref().is_some_and(|other| other.load(Relaxed))
+    }
+
+    /// Returns a stop that also follows the requests to another one.
+    pub fn or(&self, other: &Stop) -> Stop {
+        Stop { own: self.own.clone(), other: Some(other.own.clone()) }
     }
 }
 
@@ -108,7 +120,12 @@ impl<'a> Reading<'a> {
         if matching == Matching::ByName {
             keep_read_fields(&mut fields);
         }
-        Layout::new(&fields, self.columns.len(), rules)
+
+        let mut rules = rules.clone();
+        if rules.typing == Typing::Inferred && self.columns.len() == self.table.columns.len() {
+            rules.typing = Typing::InferredAndWhole;
+        }
+        Layout::new(&fields, self.columns.len(), &rules)
     }
 
     pub(super) fn with<S: Source<Item: Record>>(&self, layout: &'static Layout, inner: S) -> Rows {
@@ -330,7 +347,7 @@ impl<R: SourceReader<Item: Record>> SourceReader for TableReader<R> {
     type Item = RowChange;
 
     fn poll<C: Collector<RowChange>>(&mut self, budget: usize, out: &mut C) -> Result<Poll> {
-        if self.stop.0.load(Relaxed) {
+        if self.stop.is_requested() {
             return Ok(Poll::End);
         }
 

@@ -16,7 +16,7 @@ pub(super) fn infer(path: &str) -> PlanResult<Inferred> {
     let records = first_records(path, source, SAMPLE_ROWS)?;
     let parse =
         |record: &String| serde_json::from_str::<Vec<(String, Json)>>(record).unwrap_or_default();
-    of_records(path, records.iter().map(parse).collect())
+    of_records(path, records.iter().map(parse).collect(), false)
 }
 
 pub(super) fn of_messages<'a>(
@@ -35,10 +35,14 @@ pub(super) fn of_messages<'a>(
             _ => Some(entries),
         }
     };
-    of_records(url, messages.filter_map(entries_of).collect())
+    of_records(url, messages.filter_map(entries_of).collect(), true)
 }
 
-fn of_records(path: &str, records: Vec<Vec<(String, Json)>>) -> PlanResult<Inferred> {
+fn of_records(
+    path: &str,
+    records: Vec<Vec<(String, Json)>>,
+    is_endless: bool,
+) -> PlanResult<Inferred> {
     let entries = records.concat();
 
     let fields = entries.iter().map(|(name, value)| types::column(name, of_value(value)));
@@ -59,7 +63,7 @@ fn of_records(path: &str, records: Vec<Vec<(String, Json)>>) -> PlanResult<Infer
         cells.entry(name).or_default().push(cell);
     }
 
-    let mut inferred = Inferred::default();
+    let mut inferred = Inferred { is_endless, ..Inferred::default() };
     for column in &columns {
         inferred.add(
             path,

@@ -5,9 +5,11 @@ use crate::options::Setting;
 use crate::parse::TableDefinition;
 use crate::problem::{PlanResult, refuse};
 use crate::row::{Row, text, types};
+use crate::tables::kafka::Kafka;
 use crate::tables::source::{Reading, collect};
 use crate::tables::{CONNECTORS, Table};
 use arrow::datatypes::{DataType, Fields};
+use std::any::Any;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, LazyLock};
 use std::thread;
@@ -49,7 +51,10 @@ pub fn table_of(url: &str) -> PlanResult<Table> {
 
     let options =
         [&place[..], &[("scan.startup.mode", "earliest-offset"), ("format", "json")]].concat();
-    let table = declare(url, inferred.columns.into(), &options)?;
+    let mut table = declare(url, inferred.columns.into(), &options)?;
+    if let Some(topic) = (&mut *table.connector as &mut dyn Any).downcast_mut::<Kafka>() {
+        topic.mark_as_inferred();
+    }
     let inferred_declaration = Some(declaration(topic, &table.columns, &options));
     Ok(Table { doubts: inferred.doubts, inferred_declaration, ..table })
 }

@@ -94,10 +94,7 @@ pub fn completed(found: &DataType, has_more_rows: bool) -> DataType {
 }
 
 /// Returns the reason why a column is text, if a person would take it for numbers.
-pub fn doubt_about(found: &DataType, cells: &[&str], has_more_rows: bool) -> Option<String> {
-    if found.is_null() && has_more_rows {
-        return Some("its first 5,000 rows have no value".to_owned());
-    }
+pub fn doubt_about(found: &DataType, cells: &[&str]) -> Option<String> {
     if *found != DataType::Utf8 {
         return None;
     }

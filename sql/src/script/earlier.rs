@@ -1,0 +1,93 @@
+//! Reads the declarations of earlier jobs again. The files and topics that they sample may have changed since.
+
+use super::Script;
+use crate::parse::{Purpose, Query, Statement};
+use crate::problem::{PlanResult, Problem};
+use arrow::datatypes::{FieldRef, Fields};
+use serde::{Deserialize, Serialize};
+use serde_arrow::schema::SerdeArrowSchema;
+use std::collections::BTreeSet;
+
+/// The columns that a `CREATE TABLE .. AS` has taken from its query.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct QueryColumns {
+    /// The time zone of the script, which is part of some types.
+    zone: Option<String>,
+    columns: SerdeArrowSchema,
+}
+
+/// Returns the words that the new statements use, also through earlier ones. Views with other names need no plan.
+pub(super) fn used_names(statements: &[Statement]) -> BTreeSet<String> {
+    let mut used = BTreeSet::new();
+    for statement in statements.iter().rev() {
+        let is_used = match statement.created_name() {
+            _ if !statement.has_run || statement.purpose() == Purpose::DeclaresAndInserts => true,
+            Some(name) => used.contains(&name),
+            // It may give a view another name.
+            None => statement.words().any(|word| used.contains(word)),
+        };
+        if is_used {
+            used.extend(statement.words().map(str::to_owned));
+        }
+    }
+    used
+}
+
+impl Script {
+    /// Adds the view of an earlier job. If that can't be planned any more, only its queries fail.
+    pub(super) fn add_earlier_view(
+        &mut self,
+        name: &[String],
+        columns: &[String],
+        query: Box<Query>,
+        statement: &Statement,
+    ) -> PlanResult {
+        let mut changed = String::new();
+        if self.used_names.contains(&name[name.len() - 1]) {
+            let Err(problem) = self.catalog.add_view(name, columns, query, statement) else {
+                return Ok(());
+            };
+            changed = self.changed_input(&problem, statement);
+        }
+        self.catalog.add_outdated_view(name, changed, statement)
+    }
+
+    /// Returns the file or view because of which a statement fails now.
+    fn changed_input(&self, problem: &Problem, statement: &Statement) -> String {
+        let is_known = |name: &str| self.catalog.has(&[name.to_owned()]);
+        let is_input = |word: &&str| is_known(word) || statement.texts().any(|text| text == *word);
+
+        let named = problem.word.as_deref().filter(is_input);
+        let mut inputs = statement.texts().chain(statement.words()).filter(|name| is_known(name));
+        named.or(inputs.next()).or(problem.word.as_deref()).unwrap_or("a file").to_owned()
+    }
+
+    /// Returns the columns of a table that an earlier job has filled from a query.
+    pub(super) fn earlier_columns(
+        &mut self,
+        query: Box<Query>,
+        statement: &Statement,
+    ) -> PlanResult<Fields> {
+        let kept = statement.query_columns.as_ref().and_then(|kept| {
+            let columns = Vec::<FieldRef>::try_from(&kept.columns).ok()?;
+            Some((Fields::from(columns), kept.zone == self.zone_name()))
+        });
+        if let Some((columns, true)) = kept {
+            return Ok(columns);
+        }
+
+        let planned = self.catalog.plan(query, None).and_then(|query| self.columns_of(&query));
+        planned.or_else(|problem| kept.map(|(columns, _)| columns).ok_or(problem))
+    }
+
+    /// Notes the columns of a `CREATE TABLE .. AS` for later jobs.
+    pub(super) fn keep_columns(&mut self, columns: &Fields) {
+        let columns = SerdeArrowSchema::try_from(&columns[..]).ok();
+        self.query_columns =
+            columns.map(|columns| QueryColumns { zone: self.zone_name(), columns });
+    }
+
+    fn zone_name(&self) -> Option<String> {
+        self.settings.zone.map(|zone| zone.name().to_owned())
+    }
+}
