@@ -7,7 +7,7 @@ import json
 import os
 import random
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass
 
 from engines import attempt, files, folder
@@ -16,6 +16,7 @@ from test_shell import InShell
 from test_turns import SYNC
 
 STEPS_OF_A_SCRIPT = 10
+QUERIES_OF_A_SCRIPT = 20
 KEYS = 5
 
 Rows = list[tuple[int, int]]
@@ -159,26 +160,28 @@ def answers_in(output: str) -> list[Answer]:
     return sorted((row["q"], row["k"], row["v"]) for row in rows)
 
 
-def seeds() -> Iterator[int]:
+def seeds() -> range:
     first = int(os.environ.get("SEED") or 1)
-    yield from range(first, first - (-int(os.environ.get("QUERIES") or 2 * STEPS_OF_A_SCRIPT) // STEPS_OF_A_SCRIPT))
+    scripts = -(-int(os.environ.get("QUERIES") or 2 * QUERIES_OF_A_SCRIPT) // QUERIES_OF_A_SCRIPT)
+    return range(first, first + scripts)
 
 
 class RandomScripts(WithTables, InShell):
     def test_as_a_file(self) -> None:
         for seed in seeds():
             for waits in (True, False):
-                with self.subTest(f"make chaos-sql QUERIES={STEPS_OF_A_SCRIPT} SEED={seed}", waits=waits):
+                with self.subTest(f"make chaos-sql QUERIES={QUERIES_OF_A_SCRIPT} SEED={seed}", waits=waits):
                     dice = random.Random(seed)
                     script = Script(dice, self.database, waits)
                     text = "\n".join([SYNC * waits, *script.statements, dice.choice(["", "QUIT;"])])
 
                     ended = attempt(text, "--format=json", f"--parallelism={dice.randint(1, 4)}")
                     self.assertEqual((ended.returncode, answers_in(ended.stdout)), (0, sorted(script.answers)), text + ended.stderr)
+            self.doCleanups()
 
     def test_in_the_shell(self) -> None:
         for seed in seeds():
-            with self.subTest(f"make chaos-sql QUERIES={STEPS_OF_A_SCRIPT} SEED={seed}"):
+            with self.subTest(f"make chaos-sql QUERIES={QUERIES_OF_A_SCRIPT} SEED={seed}"):
                 dice = random.Random(seed)
                 script = Script(dice, self.database, waits=True)
                 self.start("--format=json", f"--parallelism={dice.randint(1, 4)}")
@@ -189,3 +192,4 @@ class RandomScripts(WithTables, InShell):
                     self.enter(statement)
                 self.quit()
                 self.assertEqual(answers_in(self.printed), sorted(script.answers), self.printed)
+            self.doCleanups()

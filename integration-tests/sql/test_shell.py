@@ -6,12 +6,21 @@ import select
 import socket
 import subprocess
 import unittest
+from functools import partial
 from pathlib import Path
 
 from engines import SQL, TIMEOUT_SECONDS, answer, counted, files, folder, newest_checkpoint, saved, wait_until
 from test_scripts import OUT, T
 
 ENDLESS = "CREATE TABLE e (n INT) WITH ('connector' = 'datagen', 'rows-per-second' = '50', 'fields.n.min' = '77', 'fields.n.max' = '77');"
+
+
+def has_part(place: Path) -> bool:
+    return any(place.rglob("part-*"))
+
+
+def has_text(file: Path) -> bool:
+    return file.exists() and bool(file.read_text())
 
 
 class InShell(unittest.TestCase):
@@ -92,7 +101,7 @@ class Shell(InShell):
         for name, clause in {"csv": "", "parquet": "", "json": "PARTITIONED BY (m)"}.items():
             output = folder()
             self.enter(f"CREATE TABLE `{name}` (n INT, m INT) {clause} {files(output, name)} INSERT INTO `{name}` SELECT n, 1 FROM e;")
-            wait_until(lambda output=output: list(output.rglob("part-*")))
+            wait_until(partial(has_part, output))
             self.assertIn("77077", self.enter(f"SELECT max(n) * 1001 FROM `{name}`;"))
 
     def test_a_stop_finishes_its_files(self) -> None:
@@ -107,7 +116,7 @@ class Shell(InShell):
 
                     self.start()
                     self.enter(f"{setting} {letters} {table} CREATE TABLE s (n INT) {source} INSERT INTO f SELECT * FROM s;")
-                    wait_until(lambda witness=witness: witness.exists() and witness.read_text())
+                    wait_until(partial(has_text, witness))
                     if setting:
                         self.enter("")
                         self.assertIn("only with a checkpoint, every 3600 s", self.printed)

@@ -12,7 +12,19 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from engines import SQL, TIMEOUT_SECONDS, answer, attempt, counted, files, folder, newest_checkpoint, run, saved, wait_until
+from engines import (
+    SQL,
+    TIMEOUT_SECONDS,
+    answer,
+    attempt,
+    counted,
+    files,
+    folder,
+    newest_checkpoint,
+    run,
+    saved,
+    wait_until,
+)
 from local_cluster import Cluster
 from random_tables import SERVERS
 from test_changes import PAIRS, PLAIN, UPSERTS, WithTables, postgres, query
@@ -156,6 +168,12 @@ class Resuming(unittest.TestCase):
 
         for _ in range(2):
             self.assertNotIn(DESPITE, self.assert_resumes(self.script))
+
+    def test_a_total_of_the_first_statement_is_not_written_again(self) -> None:
+        total = "INSERT INTO o SELECT sum(n) FROM (VALUES (3), (4)) v (n);"
+        script = "SET execution.runtime-mode = batch;" + self.script.replace("INSERT INTO o VALUES (7);", total)
+        self.assertIn("+I[7]", self.interrupt(script, "into-a", signal.SIGKILL))
+        self.assert_resumes(script)
 
     def test_a_savepoint_stops_the_whole_script(self) -> None:
         script = "SET pipeline.name = x;" + self.script

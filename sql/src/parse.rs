@@ -30,17 +30,21 @@ pub use unnest::is_unnest;
 
 use crate::problem::{PlanResult, Position, Problem, refuse};
 use crate::row::zones::LocalZone;
-use crate::script::QueryColumns;
 use command::CommandParser;
 use datafusion_sql::sqlparser::parser::{IsOptional, Parser, ParserError};
 use datafusion_sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan, Tokenizer, Whitespace};
 use dialect::Flink;
 use hints::WrittenHint;
+use serde::{Deserialize, Serialize};
+use serde_arrow::schema::SerdeArrowSchema;
 
 pub const MAX_SCRIPT_BYTES: usize = 1_000_000;
 const MAX_DEPTH: usize = 50;
 /// The most operators in one expression, and the most tables and subqueries in one query.
 const MAX_PARTS: usize = 200;
+
+/// The setting by which each statement waits for the end of the one before it.
+pub const DML_SYNC: &str = "table.dml-sync";
 
 /// The parts of a name that a script has written: one to three.
 pub type Path = Vec<String>;
@@ -56,6 +60,14 @@ pub struct Statement {
     pub has_run: bool,
     /// The columns that its table had then, if it is a `CREATE TABLE .. AS` of the shell.
     pub query_columns: Option<QueryColumns>,
+}
+
+/// The columns that a `CREATE TABLE .. AS` has taken from its query.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct QueryColumns {
+    /// The time zone of the script, which is part of some types.
+    pub zone: Option<String>,
+    pub columns: SerdeArrowSchema,
 }
 
 /// The part of a statement in its script.

@@ -6,12 +6,10 @@ mod reading;
 mod reports;
 mod variables;
 
-pub use earlier::QueryColumns;
-
 use crate::catalog::{Catalog, CatalogTable, tables_in};
 use crate::functions::Functions;
 use crate::options::{Options, Setting};
-use crate::parse::Statement;
+use crate::parse::{DML_SYNC, QueryColumns, Statement};
 use crate::plan::Plan;
 use crate::problem::{PlanResult, Problem, refuse};
 use crate::settings::{Edition, Settings};
@@ -19,7 +17,6 @@ use crate::steps::{Insertion, Planner, Query, Wish};
 use crate::tables::secrets::without_secrets;
 use crate::tables::{CONNECTORS, Listed, Table};
 use arrow::datatypes::Fields;
-use borders::DML_SYNC;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidegate_engine::error::catch;
@@ -75,8 +72,8 @@ pub struct Script {
     warnings: Vec<String>,
     /// The columns of its last new `CREATE TABLE .. AS`.
     pub query_columns: Option<QueryColumns>,
-    /// The names that its new statements may use.
-    used_names: BTreeSet<String>,
+    /// The names of earlier jobs that none of its new statements uses.
+    unused_names: BTreeSet<String>,
     /// The functions that a program or a `CREATE FUNCTION` has named.
     user_functions: BTreeSet<String>,
 }
@@ -105,7 +102,7 @@ impl Script {
             shown: String::new(),
             warnings: Vec::new(),
             query_columns: None,
-            used_names: BTreeSet::new(),
+            unused_names: BTreeSet::new(),
             user_functions: BTreeSet::new(),
         })
     }

@@ -1,9 +1,9 @@
 //! The shell. It keeps the declarations so far, and runs each job in a process of its own, so that Ctrl-C ends only that.
 
 use super::{Arguments, name, read_file};
-use crate::parse::{self, Purpose, Statement};
+use crate::parse::{self, Purpose, QueryColumns, Statement};
 use crate::problem::Problem;
-use crate::script::{Extensions, QueryColumns, Reader, Script};
+use crate::script::{Extensions, Reader, Script};
 use crate::settings::Edition;
 use crate::tables::inference::INTERRUPTED;
 use rustyline::DefaultEditor;

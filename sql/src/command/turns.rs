@@ -157,7 +157,7 @@ impl Division<'_> {
         }
     }
 
-    /// Returns `true` if a needed border lies between the same two queries.
+    /// Returns `true` if a needed border is between the same two queries.
     fn is_needed(&self, border: Border) -> bool {
         self.needed.iter().any(|needed| self.next_query(*needed) == self.next_query(border))
     }

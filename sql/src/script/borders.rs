@@ -1,10 +1,7 @@
 //! Finds the places at which a script asks for a new job, and the statements of each such job.
 
-use crate::parse::{Command, Purpose, Statement};
+use crate::parse::{Command, DML_SYNC, Purpose, Statement};
 use crate::problem::Problem;
-
-/// The setting by which each statement waits for the end of the one before it.
-pub const DML_SYNC: &str = "table.dml-sync";
 
 /// The number of the statements before a job.
 pub type Border = usize;

@@ -1,23 +1,14 @@
 //! Reads the declarations of earlier jobs again. The files and topics that they sample may have changed since.
 
 use super::Script;
-use crate::parse::{Purpose, Query, Statement};
+use crate::parse::{Purpose, Query, QueryColumns, Statement};
 use crate::problem::{PlanResult, Problem};
 use arrow::datatypes::{FieldRef, Fields};
-use serde::{Deserialize, Serialize};
 use serde_arrow::schema::SerdeArrowSchema;
 use std::collections::BTreeSet;
 
-/// The columns that a `CREATE TABLE .. AS` has taken from its query.
-#[derive(Clone, Serialize, Deserialize)]
-pub struct QueryColumns {
-    /// The time zone of the script, which is part of some types.
-    zone: Option<String>,
-    columns: SerdeArrowSchema,
-}
-
-/// Returns the words that the new statements use, also through earlier ones. Views with other names need no plan.
-pub(super) fn used_names(statements: &[Statement]) -> BTreeSet<String> {
+/// Returns the names that earlier statements declare and no new one uses, not even through a view. Such a view needs no plan.
+pub(super) fn unused_names(statements: &[Statement]) -> BTreeSet<String> {
     let mut used = BTreeSet::new();
     for statement in statements.iter().rev() {
         let is_used = match statement.created_name() {
@@ -30,7 +21,11 @@ pub(super) fn used_names(statements: &[Statement]) -> BTreeSet<String> {
             used.extend(statement.words().map(str::to_owned));
         }
     }
-    used
+    statements
+        .iter()
+        .filter_map(Statement::created_name)
+        .filter(|name| !used.contains(name))
+        .collect()
 }
 
 impl Script {
@@ -43,7 +38,7 @@ impl Script {
         statement: &Statement,
     ) -> PlanResult {
         let mut changed = String::new();
-        if self.used_names.contains(&name[name.len() - 1]) {
+        if !self.unused_names.contains(&name[name.len() - 1]) {
             let Err(problem) = self.catalog.add_view(name, columns, query, statement) else {
                 return Ok(());
             };

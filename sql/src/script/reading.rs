@@ -20,7 +20,7 @@ impl Script {
             Script::new(Catalog::new(Functions::default(), extensions.connectors.clone()))?;
 
         let functions = &extensions.functions;
-        script.used_names = earlier::used_names(statements);
+        script.unused_names = earlier::unused_names(statements);
         script.user_functions =
             functions.names().into_iter().filter(|name| functions.get(name).is_some()).collect();
 

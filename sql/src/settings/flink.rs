@@ -3,8 +3,8 @@
 use super::OF_QUERIES;
 use super::job::{RESTART_DETAILS, is_of_job};
 use crate::options::{Setting, is_listed};
+use crate::parse::DML_SYNC;
 use crate::problem::{PlanResult, Problem, refuse};
-use crate::script::borders::DML_SYNC;
 use tidegate::config::KEYS;
 
 /// Other and older names.
