@@ -254,7 +254,7 @@ class InSystems(WithTables):
         once = f"{PLAIN}, 'sink.delivery-guarantee' = 'exactly-once', 'sink.transactional-id-prefix' = '{unique()}'"
         table = self.database("v INT")
         script = f"{SYNC} {self.one_partition('v INT', once)} CREATE TABLE p (v INT) {postgres('jdbc', table)}"
-        script += "".join(f"INSERT INTO {name} VALUES ({v});" for v in (1, 2) for name in "kp")
+        script += "".join(f"INSERT INTO {name} VALUES ({v});" for name in "kp" for v in (1, 2))
 
         state = folder()
         for _ in range(2):

@@ -360,6 +360,11 @@ impl Table {
         own == other && self.is_bounded() && !self.has_files()
     }
 
+    /// Returns the prefix of its transactions in Kafka, which belongs to one job.
+    pub fn transaction_prefix(&self) -> Option<String> {
+        self.connector_as::<kafka::Kafka>().filter(|_| self.abilities().commits)?.id_prefix()
+    }
+
     pub fn has_files(&self) -> bool {
         self.connector_as::<files::Files>().is_some()
     }

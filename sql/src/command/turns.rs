@@ -65,6 +65,15 @@ impl Planned {
             return Some(format!("a later job could not add to the files of '{}'", table.name));
         }
 
+        let prefixes: Vec<_> =
+            earlier.targets().filter_map(|table| table.transaction_prefix()).collect();
+        let is_taken = |table: &&Arc<Table>| {
+            table.transaction_prefix().is_some_and(|prefix| prefixes.contains(&prefix))
+        };
+        if let Some(table) = self.targets().find(is_taken) {
+            return Some(format!("only one job can have the transactions of '{}'", table.name));
+        }
+
         let is_read_before =
             |table: &&Arc<Table>| earlier.sources().any(|other| table.shares_pipe_with(other));
         let pipe = self.sources().find(is_read_before)?;

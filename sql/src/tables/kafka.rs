@@ -175,6 +175,10 @@ impl Kafka {
         })
     }
 
+    pub(super) fn id_prefix(&self) -> Option<String> {
+        self.options.text(ID_PREFIX)
+    }
+
     /// Notes that its columns come from a sample, which later messages may not fit.
     pub(super) fn mark_as_inferred(&mut self) {
         self.value.rules.typing = Typing::Inferred;
