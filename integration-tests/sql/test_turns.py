@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from engines import (
+    HERE,
     SQL,
     TIMEOUT_SECONDS,
     answer,
@@ -29,11 +30,13 @@ from local_cluster import Cluster
 from random_tables import SERVERS
 from test_changes import PAIRS, PLAIN, UPSERTS, WithTables, postgres, query
 from test_connectors import BOUNDED, sql, unique
+from test_edits import copy
 from test_scripts import OUT, T, numbers
 
 SYNC = "SET 'table.dml-sync' = 'true';"
 DESPITE = "despite 'table.dml-sync'"
 FOLLOWED = ", 'source.monitor-interval' = '50 ms'"
+LISTS = "".join(f"INSERT INTO o VALUES {', '.join(f'({n})' for n in range(start, start + 100))};" for start in (0, 100, 200))
 ENDLESS = "CREATE TABLE e (n INT) WITH ('connector' = 'datagen', 'rows-per-second' = '50');"
 
 
@@ -201,10 +204,13 @@ class Resuming(unittest.TestCase):
         self.assert_resumes(script)
 
     def test_values_keep_their_order_through_a_kill(self) -> None:
-        lists = [", ".join(f"({n})" for n in range(start, start + 100)) for start in (0, 100, 200)]
-        script = self.tables + "".join(f"INSERT INTO o VALUES {rows};" for rows in lists)
+        script = self.tables + LISTS
         self.interrupt(script, "o", signal.SIGKILL, "--parallelism=4")
         printed = run(script, *self.options, "--restore=latest", "--parallelism=3")
+        self.assertEqual(printed.splitlines(), [f"0> +I[{n}]" for n in range(300)])
+
+    def test_the_golden_savepoint_has_values_that_wait_for_their_turn(self) -> None:
+        printed = run(OUT + LISTS, *self.options, f"--restore={copy(HERE / 'golden/waiting-values')}", "--parallelism=3")
         self.assertEqual(printed.splitlines(), [f"0> +I[{n}]" for n in range(300)])
 
 
