@@ -149,6 +149,7 @@ class Select:
             f"{self.value()} {negation}IN (SELECT count(*) {self.inner_rows(correlated, ('=',))} GROUP BY s.g)",
             f"{comparison} {self.dice.choice(['ANY', 'ALL'])} (SELECT {column} {rows})",
             f"{comparison} {self.scalar(correlated)}",
+            f"{self.value()} {negation}IN (SELECT {column} FROM b s EXCEPT SELECT {self.dice.choice('kgv')} FROM a WHERE id < 4)",
         ]
         return f"({self.dice.choice(forms)})"
 

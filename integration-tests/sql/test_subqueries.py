@@ -38,6 +38,18 @@ ANSWERS: dict[str, list[tuple[object, ...]]] = {
     "SELECT k, GROUPING_ID(k, v) FROM b WHERE v = 10 GROUP BY GROUPING SETS (ROLLUP (k), (v))": [(1, 1), (None, 3), (None, 2)],
     "SELECT k, rank() OVER (ORDER BY sum(v) DESC) FROM b GROUP BY k": [(2, 1), (1, 2), (None, 3)],
     "SELECT k, sum(v) * 100 / sum(sum(v)) OVER () FROM b GROUP BY k HAVING k > 0": [(1, 19), (2, 80)],
+    "SELECT (SELECT 1 EXCEPT SELECT 9), (SELECT 2 EXCEPT SELECT 9)": [(1, 2)],
+    "SELECT (SELECT count(*) FROM b WHERE b.k = a.k), count(*) FROM a GROUP BY (SELECT count(*) FROM b WHERE b.k = a.k)": [
+        (0, 2), (1, 1), (2, 2),
+    ],
+    "SELECT k FROM a WHERE k = 1 OR 2 / (k - 1) IN (SELECT k FROM b)": [(1,), (2,), (2,), (3,)],
+    "SELECT k FROM a WHERE EXISTS (SELECT 1 FROM b WHERE a.k <> 1 AND b.k = 2 / (a.k - 1))": [(2,), (2,), (3,)],
+    "SELECT sum(CASE k WHEN 1 THEN 0 ELSE (SELECT count(*) FROM b WHERE b.k = 2 / (a.k - 1)) END) FROM a": [(5,)],
+    "SELECT k FROM a WHERE EXISTS (SELECT DISTINCT v FROM b WHERE b.k > a.k LIMIT 1)": [(1,)],
+    "SELECT k FROM a WHERE ROW(k, v) IN (SELECT k, v FROM b)": [(1,), (2,), (2,)],
+    "SELECT k, (k, v - 43) IN (SELECT k, v FROM b) FROM a WHERE v <> 20": [(1, False), (None, None)],
+    "SELECT (3, 7) IN (SELECT k, v FROM b), (3, 8) IN (SELECT k, v FROM b)": [(None, False)],
+    "SELECT (SELECT CARDINALITY(COLLECT(v)) FROM b WHERE b.k = a.k) FROM a WHERE k = 3": [(0,)],
 }
 
 MISTAKES = {
@@ -49,6 +61,9 @@ MISTAKES = {
     "SELECT k FROM a WHERE EXISTS (SELECT 1 FROM b WHERE EXISTS (SELECT 1 FROM b c WHERE c.v = a.v))": "can't use 'v'",
     "SELECT k FROM a GROUP BY k HAVING EXISTS (SELECT 1 FROM b WHERE b.k = a.v)": "after a GROUP BY only the keys",
     "SELECT k FROM a WHERE k IN (SELECT k, v FROM b)": "has 2 columns, and is compared with 1",
+    "SELECT 1, (SELECT k, v FROM b)": "line 3, column 12: a subquery that stands for a value has one column",
+    "SELECT 1, (SELECT k FROM a EXCEPT SELECT 9)": "line 3, column 12 stands for one value",
+    "SELECT * FROM a, b WHERE EXISTS (SELECT 1 FROM a JOIN b USING (k))": "give it another alias",
     "SELECT k FROM a WHERE k IN (SELECT ARRAY[k] FROM b)": "CAST",
     "SELECT a.k FROM a LEFT JOIN b ON b.k IN (SELECT 1)": "apply it to one side before the join",
     "SELECT x FROM a, UNNEST((SELECT ARRAY_AGG(k) FROM b)) u (x)": "select that as a column first",
@@ -65,6 +80,7 @@ FINAL_ON_STREAMS = [
     "SELECT k FROM s l WHERE EXISTS (SELECT 1 FROM s r WHERE r.k = l.k AND r.v > l.v)",
     "SELECT k FROM s l WHERE NOT EXISTS (SELECT 1 FROM s r WHERE r.k = l.v AND r.t BETWEEN l.t AND l.t + INTERVAL '1' HOUR)",
     f"SELECT k FROM w l WHERE k NOT IN (SELECT v FROM w r WHERE {SAME_WINDOW})",
+    "SELECT k FROM w WHERE (k, v, window_start, window_end) NOT IN (SELECT v, k, window_start, window_end FROM w)",
     f"SELECT k FROM w l WHERE v = (SELECT max(v) FROM w r WHERE {SAME_WINDOW})",
     "SELECT k FROM s INTERSECT ALL SELECT v FROM s",
     "SELECT k FROM (SELECT k, window_start, window_end FROM w EXCEPT SELECT v, window_start, window_end FROM w)",
@@ -114,6 +130,9 @@ class Subqueries(unittest.TestCase):
 
         changing = attempt(STREAMS + "SELECT k FROM s WHERE k NOT IN (SELECT v FROM s)", "--check")
         self.assertIn("only appends", changing.stderr)
+
+    def test_a_list_before_not_in_has_a_key(self) -> None:
+        self.assertNotIn("no key", attempt(VIEWS + "SELECT k FROM a WHERE (k, v) NOT IN (SELECT k, v FROM b)").stderr)
 
     def test_a_sum_of_floats_equals_itself_in_any_order(self) -> None:
         rows = saved("k,v\n" + "".join(f"{number % 3},{1 / number}\n" for number in range(1, 3000)), "rows.csv")

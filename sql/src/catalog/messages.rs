@@ -1,5 +1,6 @@
 //! Puts the planner's errors into our words. Its own may contain whole plans, and Arrow's names of types.
 
+use crate::functions::markers::ONE_COLUMN;
 use crate::problem::{Position, Problem};
 use datafusion_common::{Column, DataFusionError, SchemaError};
 
@@ -10,11 +11,7 @@ const TRANSLATIONS: [(&str, &str, &str); 16] = [
         "UNION",
         "the queries of a UNION, INTERSECT or EXCEPT have different numbers of columns",
     ),
-    (
-        "Too many columns",
-        "SELECT",
-        "a subquery that stands for a value has one column; write a subquery for each, or a JOIN",
-    ),
+    ("Too many columns", "SELECT", ONE_COLUMN),
     (
         "OuterReferenceColumn",
         "SELECT",

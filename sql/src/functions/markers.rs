@@ -18,8 +18,11 @@ pub const UNNEST: &str = "$unnest";
 /// The keys in a call of `GROUPING`.
 pub const GROUPING: &str = "$grouping";
 /// A subquery in an expression. Its arguments are its line and column, and itself; for `IN` and `ANY`, also the operator and
-/// the values that it is compared with.
+/// the values that it is compared with. The catalog appends the condition under which a row needs it.
 pub const SUBQUERY: &str = "$subquery";
+/// The refusal of a subquery with several columns where a value belongs.
+pub const ONE_COLUMN: &str =
+    "a subquery that stands for a value has one column; write a subquery for each, or a JOIN";
 /// The aliases that the second query of a `UNION ALL` has if that stands for another operation.
 pub const SET_OPERATIONS: [&str; 4] = ["$INTERSECT", "$INTERSECT ALL", "$EXCEPT", "$EXCEPT ALL"];
 /// Unlike the others, this is computed: whether the subquery at a line and column has one row, given their count.

@@ -46,6 +46,7 @@ struct Level {
     size: usize,
     /// The names of the next queries inside it, which are those of `WITH`. The first comes last.
     names: Vec<String>,
+    subqueries: subqueries::Places,
 }
 
 impl Rewrite {
@@ -55,7 +56,8 @@ impl Rewrite {
 
     /// Rewrites a query or an expression. Later queries may refer to it as `view`.
     pub fn apply(&mut self, node: &mut impl VisitMut, view: Option<&str>) -> PlanResult {
-        self.levels = vec![Level { size: 0, names: view.into_iter().map(str::to_owned).collect() }];
+        let names = view.into_iter().map(str::to_owned).collect();
+        self.levels = vec![Level { names, ..Level::default() }];
         node.visit(self).break_value().map_or(Ok(()), Err)
     }
 
@@ -95,6 +97,7 @@ impl Rewrite {
         self.levels.push(Level {
             size: 1,
             names: named.map(|table| table.alias.name.value.clone()).collect(),
+            ..Level::default()
         });
         Ok(())
     }
@@ -145,7 +148,7 @@ impl Rewrite {
             {
                 grouping::marker(function).map(Some)
             }
-            other => subqueries::marked(other),
+            other => self.level().subqueries.leave(other),
         };
         match marker.map_err(|problem| problem.at(position(node.span())))? {
             Some(marker) => *node = marker,
@@ -229,6 +232,7 @@ impl VisitorMut for Rewrite {
     }
 
     fn pre_visit_expr(&mut self, node: &mut Expr) -> ControlFlow<Problem> {
+        self.level().subqueries.enter(node);
         flow(super::tuples::expand(node))
     }
 

@@ -3,33 +3,65 @@
 use super::dialect::Flink;
 use super::nodes::{alias, arguments_of, call, name_of, not_if, number, text, values_of};
 use super::position;
-use crate::functions::markers::{SET_OPERATIONS, SUBQUERY};
-use crate::problem::{PlanResult, refuse};
+use crate::functions::markers::{ONE_COLUMN, SET_OPERATIONS, SUBQUERY};
+use crate::problem::{PlanResult, Position, refuse};
 use datafusion_sql::sqlparser::ast::BinaryOperator::{self, Eq, Gt, GtEq, Lt, LtEq, NotEq};
 use datafusion_sql::sqlparser::ast::{
     Expr, Ident, Query, SetExpr, SetOperator, SetQuantifier, Spanned, TableFactor,
 };
 use datafusion_sql::sqlparser::parser::Parser;
+use datafusion_sql::sqlparser::tokenizer::Location;
+use std::collections::HashMap;
 
-/// Returns the marker for a node with a subquery, whose parts have been rewritten.
-pub fn marked(node: &Expr) -> PlanResult<Option<Expr>> {
-    Ok(Some(match node {
-        Expr::Subquery(query) => marker(query, node.clone(), Vec::new()),
-        Expr::Exists { subquery, negated } => {
-            not_if(*negated, marker(subquery, exists(subquery), Vec::new()))
-        }
-        Expr::InSubquery { expr, subquery, negated } => not_if(*negated, any(expr, &Eq, subquery)?),
-        Expr::AnyOp { left, compare_op, right, .. } => any(left, compare_op, &query_in(right)?)?,
-        Expr::AllOp { left, compare_op, right } => {
-            not_if(true, any(left, &opposite(compare_op)?, &query_in(right)?)?)
-        }
-        _ => return Ok(None),
-    }))
+/// The places of the subqueries in one query.
+#[derive(Default)]
+pub struct Places {
+    /// Those that are being visited, the innermost last.
+    entered: Vec<Location>,
+    /// With the same place, the planner recognises a subquery that is both selected and a key.
+    by_text: HashMap<String, Location>,
 }
 
-fn marker(query: &Query, carrier: Expr, comparison: Vec<Expr>) -> Expr {
-    let start = query.span().start;
-    call(SUBQUERY, [vec![number(start.line), number(start.column), carrier], comparison].concat())
+impl Places {
+    /// Notes the place of a node, before its parts are rewritten and lose theirs.
+    pub fn enter(&mut self, node: &Expr) {
+        let start = match node {
+            Expr::Subquery(subquery)
+            | Expr::Exists { subquery, .. }
+            | Expr::InSubquery { subquery, .. } => subquery.span().start,
+            Expr::AnyOp { right, .. } | Expr::AllOp { right, .. } => right.span().start,
+            _ => return,
+        };
+        self.entered.push(*self.by_text.entry(node.to_string()).or_insert(start));
+    }
+
+    /// Returns the marker for a node with a subquery, whose parts have been rewritten.
+    pub fn leave(&mut self, node: &Expr) -> PlanResult<Option<Expr>> {
+        let (is_negated, arguments) = match node {
+            Expr::Subquery(_) => (false, Ok(vec![node.clone()])),
+            Expr::Exists { subquery, negated } => (*negated, Ok(vec![exists(subquery)])),
+            Expr::InSubquery { expr, subquery, negated } => (*negated, any(expr, &Eq, subquery)),
+            Expr::AnyOp { left, compare_op, right, .. } => {
+                (false, any(left, compare_op, &query_in(right)?))
+            }
+            Expr::AllOp { left, compare_op, right } => {
+                (true, any(left, &opposite(compare_op)?, &query_in(right)?))
+            }
+            _ => return Ok(None),
+        };
+
+        let Location { line, column } = self.entered.pop().expect("it has been entered");
+        let place = Position { line, column };
+        let arguments = arguments.map_err(|problem| problem.at(place))?;
+        if let Expr::Subquery(query) = node
+            && query.body.as_select().is_some_and(|select| select.projection.len() > 1)
+        {
+            refuse!(at: place, "{ONE_COLUMN}");
+        }
+
+        let marker = call(SUBQUERY, [vec![number(line), number(column)], arguments].concat());
+        Ok(Some(not_if(is_negated, marker)))
+    }
 }
 
 /// Only in this form does the planner take a subquery with several columns.
@@ -37,7 +69,7 @@ fn exists(query: &Query) -> Expr {
     Expr::Exists { subquery: query.clone().into(), negated: false }
 }
 
-fn any(left: &Expr, operator: &BinaryOperator, query: &Query) -> PlanResult<Expr> {
+fn any(left: &Expr, operator: &BinaryOperator, query: &Query) -> PlanResult<Vec<Expr>> {
     opposite(operator)?;
     let values = match left {
         // The user has written a list in plain brackets.
@@ -50,7 +82,7 @@ fn any(left: &Expr, operator: &BinaryOperator, query: &Query) -> PlanResult<Expr
         refuse!("a list of values can only be IN or NOT IN a subquery; for others, use EXISTS");
     }
 
-    Ok(marker(query, exists(query), [vec![text(&operator.to_string())], values].concat()))
+    Ok([vec![exists(query), text(&operator.to_string())], values].concat())
 }
 
 fn opposite(operator: &BinaryOperator) -> PlanResult<BinaryOperator> {

@@ -8,6 +8,7 @@ use super::reader::Counting;
 use super::window::WindowsStep;
 use super::{Lasting, Planner, Relation, Step, Traits, columns::Role};
 use crate::functions::aggregates::Aggregate;
+use crate::functions::typed::Typed;
 use crate::operators::accumulator::Call;
 use crate::operators::aggregate::{Aggregates, Groups};
 use crate::operators::slots::Slots;
@@ -19,6 +20,7 @@ use crate::row::types;
 use datafusion_expr::expr::AggregateFunction;
 use datafusion_expr::planner::ContextProvider;
 use datafusion_expr::{Case, Expr, LogicalPlan, lit};
+use std::collections::HashMap;
 use std::sync::Arc;
 use tidegate::operator::StateParameters;
 
@@ -42,10 +44,20 @@ impl AggregateStep {
         self.keys.is_empty() && matches!(self.grouping, Grouping::Keys(_))
     }
 
-    /// Returns the results that are 0 without rows.
-    pub(super) fn counts(&self) -> Vec<Id> {
-        let counts = self.calls.iter().filter(|bound| bound.call.function == Aggregate::Count);
-        counts.map(|bound| bound.result).collect()
+    /// Returns the results that aren't `NULL` without rows.
+    pub(super) fn results_of_nothing(&self) -> PlanResult<HashMap<Id, Expr>> {
+        let mut results = HashMap::new();
+        for BoundCall { result, call, .. } in &self.calls {
+            let value = call.result(&call.create());
+            if !value.is_null() {
+                results.extend(
+                    Typed::of_value(&value, &call.result_type)?
+                        .constant
+                        .map(|value| (*result, lit(value))),
+                );
+            }
+        }
+        Ok(results)
     }
 
     /// Iterates over the results that a further row never moves back in an order.

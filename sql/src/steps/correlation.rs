@@ -3,15 +3,17 @@
 //! The conditions with such columns are taken out, and become those of a join. On their way up through a step that groups or
 //! ranks, they must be equalities, whose inner parts become further keys of that step.
 
-use super::columns::{Id, conjuncts, ids_in, reference};
+use super::columns::{Id, conjuncts, ids_in, reference, references, resolve};
+use super::flow::reads_ambient;
 use super::top::{Selection, Sorted, bounds_of};
 use super::{Planner, Relation, Step, grouping_sets, unnest, window};
 use crate::catalog::is_subquery;
 use crate::problem::{PlanResult, Problem, refuse};
 use datafusion_common::DFSchema;
 use datafusion_common::tree_node::{Transformed, TreeNode};
+use datafusion_expr::utils::conjunction;
 use datafusion_expr::{
-    BinaryExpr, Distinct, Expr, Limit, LogicalPlan, Operator, binary_expr, lit, logical_plan,
+    BinaryExpr, Case, Distinct, Expr, Limit, LogicalPlan, Operator, binary_expr, lit, logical_plan,
 };
 
 /// The rows of the outer query.
@@ -19,6 +21,8 @@ use datafusion_expr::{
 pub struct Outer<'a> {
     pub schema: &'a DFSchema,
     pub columns: &'a [Id],
+    /// The condition over `schema` under which a row needs the subquery.
+    pub guard: Option<&'a Expr>,
 }
 
 /// The rows of a subquery. Their outputs may use outer columns.
@@ -48,6 +52,20 @@ impl Outer<'_> {
     /// Returns the columns of the subquery in some expressions.
     pub fn inner_ids<'e>(self, exprs: impl IntoIterator<Item = &'e Expr>) -> Vec<Id> {
         ids_in(exprs).into_iter().filter(|id| !self.columns.contains(id)).collect()
+    }
+
+    /// Returns a value that becomes a key, which all rows compute. It is `NULL` for a row that doesn't need it, or that fails one of
+    /// the `earlier` conditions, since those may protect it from an error.
+    pub fn guarded(self, value: Expr, earlier: &[Expr]) -> PlanResult<Expr> {
+        let own = self.guard.map(|guard| resolve(guard, self.schema, &references(self.columns)));
+        let guards = own.transpose()?.into_iter().chain(earlier.iter().cloned());
+
+        Ok(match conjunction(guards.filter(|guard| !reads_ambient(guard))) {
+            Some(guard) if !matches!(value, Expr::Column(_) | Expr::Literal(..)) => {
+                Expr::Case(Case::new(None, vec![(guard.into(), value.into())], None))
+            }
+            _ => value,
+        })
     }
 
     /// Rewrites an expression over the results of `plan` and over outer columns.
@@ -99,8 +117,8 @@ fn uses_outer_columns(plan: &LogicalPlan) -> bool {
 
 fn misplaced() -> Problem {
     Problem::new(
-        "this subquery can't use columns of the outer query where it does; compare them in its last WHERE, outside of joins, \
-         unions, windows, OVER and further subqueries, or write a JOIN",
+        "this subquery can't use columns of the outer query where it does; compare them in its last WHERE, or write a JOIN \
+         with ROW_NUMBER for an order, or ARRAY_CONTAINS for an array",
     )
 }
 
@@ -257,7 +275,7 @@ impl Planner<'_> {
             }
 
             // Two values that are equal in the common type belong to one group.
-            let mut outer_part = (**outer_part).clone();
+            let mut outer_part = outer.guarded((**outer_part).clone(), &found.others)?;
             let mut inner = (**inner).clone();
             self.unify(vec![&mut outer_part, &mut inner])?;
             found.inner.push(inner);

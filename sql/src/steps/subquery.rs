@@ -6,6 +6,7 @@ use super::columns::{Id, Role, arguments_of, reference, references, replaced, re
 use super::correlation::{Correlated, Outer};
 use super::flow::reads_ambient;
 use super::join::{JoinInput, JoinStep, Method};
+use super::top::{Sorted, bounds_of};
 use super::{Planner, Relation, Step};
 use crate::functions::aggregates::Aggregate;
 use crate::functions::markers::{IS_SINGLE, SUBQUERY};
@@ -15,7 +16,7 @@ use arrow::datatypes::DataType;
 use datafusion_common::{DFSchema, ScalarValue};
 use datafusion_expr::planner::ContextProvider;
 use datafusion_expr::utils::{conjunction, disjunction};
-use datafusion_expr::{Case, Expr, LogicalPlan, Operator, Projection, binary_expr, lit};
+use datafusion_expr::{Case, Distinct, Expr, LogicalPlan, Operator, Projection, binary_expr, lit};
 
 /// The rows of the outer query stay even without a partner.
 const IS_OUTER: [bool; 2] = [true, false];
@@ -25,6 +26,7 @@ struct Subquery<'a> {
     plan: &'a LogicalPlan,
     /// The columns of the outer query.
     schema: &'a DFSchema,
+    guard: Option<&'a Expr>,
     question: Question<'a>,
     position: Position,
     /// The outer query keeps only the rows for which the answer is true.
@@ -35,14 +37,14 @@ struct Subquery<'a> {
 enum Question<'a> {
     Value,
     Exists,
-    /// Whether the comparison of these values with any row is true.
+    /// The question whether the comparison of these values with any row is true.
     Any(Operator, &'a [Expr]),
 }
 
 impl<'a> Subquery<'a> {
     fn of(node: &'a Projection, must_hold: bool) -> Self {
         let marker = node.expr.last().and_then(|last| arguments_of(last, SUBQUERY));
-        let Some([line, column, carrier, comparison @ ..]) = marker else {
+        let Some([line, column, carrier, comparison @ .., guard]) = marker else {
             unreachable!("the marker follows the columns")
         };
 
@@ -59,13 +61,34 @@ impl<'a> Subquery<'a> {
             _ => unreachable!("the marker begins with its place"),
         };
 
-        let position = Position { line: number(line), column: number(column) };
         Subquery {
-            plan: &query.subquery,
+            plan: question.essence_of(&query.subquery),
             schema: node.input.schema(),
+            guard: Some(guard).filter(|guard| **guard != lit(true)),
             question,
-            position,
+            position: Position { line: number(line), column: number(column) },
             must_hold,
+        }
+    }
+
+    fn outer(&self, columns: &'a [Id]) -> Outer<'a> {
+        Outer { schema: self.schema, columns, guard: self.guard }
+    }
+}
+
+impl Question<'_> {
+    /// Leaves out the last steps of a plan that can't change the answer.
+    fn essence_of(self, plan: &LogicalPlan) -> &LogicalPlan {
+        match (self, plan) {
+            (Question::Exists | Question::Any(..), LogicalPlan::Distinct(Distinct::All(input))) => {
+                self.essence_of(input)
+            }
+            (Question::Exists, LogicalPlan::Limit(node))
+                if matches!(bounds_of(node), Ok((0, Some(1..)))) =>
+            {
+                self.essence_of(Sorted::of(&node.input).input)
+            }
+            _ => plan,
         }
     }
 }
@@ -84,6 +107,11 @@ fn operator_named(name: &Expr) -> Operator {
 fn case(condition: Expr, value: Expr, otherwise: Option<Expr>) -> Expr {
     let branch = (condition.into(), value.into());
     Expr::Case(Case::new(None, vec![branch], otherwise.map(Box::new)))
+}
+
+fn parts_of(comparison: &Expr) -> [&Expr; 2] {
+    let Expr::BinaryExpr(parts) = comparison else { unreachable!("it has been built as one") };
+    [&parts.left, &parts.right]
 }
 
 /// Returns SQL's answer of three values: without a match, a comparison with `NULL` leaves it unknown.
@@ -126,7 +154,7 @@ impl Planner<'_> {
     fn answered(&mut self, input: Relation, subquery: &Subquery<'_>) -> PlanResult<Relation> {
         let (left, mut found) = self.sides_of(input, subquery)?;
         let columns = left.columns.clone();
-        let outer = Outer { schema: subquery.schema, columns: &columns };
+        let outer = subquery.outer(&columns);
 
         let comparisons = self.comparisons(subquery, &found, outer)?;
         if matches!(subquery.question, Question::Value) && !found.is_total {
@@ -157,7 +185,7 @@ impl Planner<'_> {
         subquery: &Subquery<'_>,
     ) -> PlanResult<(JoinInput, Correlated)> {
         let left = self.join_input(input, Side::Left, IS_OUTER)?;
-        let outer = Outer { schema: subquery.schema, columns: &left.columns };
+        let outer = subquery.outer(&left.columns);
         let found = self.correlated(subquery.plan, Vec::new(), outer)?;
         Ok((left, found))
     }
@@ -170,9 +198,15 @@ impl Planner<'_> {
         outer: Outer<'_>,
     ) -> PlanResult<Vec<Expr>> {
         let Question::Any(operator, values) = subquery.question else { return Ok(Vec::new()) };
+        let values = match values {
+            [row] if operator == Operator::Eq && found.rows.outputs.len() > 1 => {
+                arguments_of(row, "row").unwrap_or(values)
+            }
+            _ => values,
+        };
         if values.len() != found.rows.outputs.len() {
             refuse!(
-                "this subquery has {} columns, and is compared with {} values; select one column for each",
+                "this subquery has {} columns, and is compared with {}; select one column for each value",
                 found.rows.outputs.len(),
                 values.len()
             );
@@ -180,7 +214,7 @@ impl Planner<'_> {
 
         let compare = |(value, column): (&Expr, &Expr)| {
             let value = resolve(value, outer.schema, &references(outer.columns))?;
-            let comparison = binary_expr(value, operator, column.clone());
+            let comparison = binary_expr(outer.guarded(value, &[])?, operator, column.clone());
             self.typed(&comparison)?;
             Ok(comparison)
         };
@@ -271,8 +305,17 @@ impl Planner<'_> {
     fn with_unknown(&mut self, marked: Relation, subquery: &Subquery<'_>) -> PlanResult<Relation> {
         let (left, mut found) = self.sides_of(marked, subquery)?;
         let columns = left.columns.clone();
-        let outer = Outer { schema: subquery.schema, columns: &columns };
-        let comparisons = self.comparisons(subquery, &found, outer)?;
+        let outer = subquery.outer(&columns);
+        let mut comparisons = self.comparisons(subquery, &found, outer)?;
+
+        // The bounds of a window are never `NULL`, so only rows of the same one matter.
+        let is_bound =
+            |part: &Expr| matches!(self.role_of(part), Role::WindowStart(_) | Role::WindowEnd(_));
+        let are_bounds = |comparison: &Expr| parts_of(comparison).into_iter().all(is_bound);
+        if !comparisons.iter().all(are_bounds) {
+            let bounds = comparisons.extract_if(.., |comparison| are_bounds(comparison));
+            bounds.for_each(|comparison| found.add_condition(comparison, outer));
+        }
 
         let mut joined = if let [Expr::BinaryExpr(only)] = &comparisons[..]
             && let calls = [(Aggregate::Max, only.right.clone().is_null())]
@@ -281,7 +324,7 @@ impl Planner<'_> {
             let has_unknown = is_unknown(&only.left, &totals.rows.outputs[0]);
             self.join_totals(left, totals, &has_unknown)?
         } else {
-            found.add_condition(conjunction(comparisons).expect("it has some").is_null(), outer);
+            let found = self.pairs_with_null(found, comparisons, outer)?;
             self.join_marks(left, found, subquery)?
         };
 
@@ -289,6 +332,38 @@ impl Planner<'_> {
         let is_found = joined.outputs.pop().expect("the first join has added it");
         joined.outputs.push(or_unknown(is_found, has_unknown));
         Ok(joined)
+    }
+
+    /// Links the rows of a subquery to the outer rows with which their comparison is unknown.
+    ///
+    /// One of the two must have a `NULL`. So each row gets the key 1, which outer rows with a `NULL` look for. One with a `NULL` is
+    /// repeated with the key 2, which all others look for.
+    fn pairs_with_null(
+        &mut self,
+        mut found: Correlated,
+        comparisons: Vec<Expr>,
+        outer: Outer<'_>,
+    ) -> PlanResult<Correlated> {
+        let [outer_has_null, has_null] = [0, 1].map(|side| {
+            let tests =
+                comparisons.iter().map(|comparison| parts_of(comparison)[side].clone().is_null());
+            disjunction(tests).expect("it has some")
+        });
+        found.add_condition(conjunction(comparisons).expect("it has some").is_null(), outer);
+        if outer.is_read_by(&has_null) {
+            return Ok(found);
+        }
+
+        let ids = outer.inner_ids(&found.links);
+        found.rows.outputs = references(&ids);
+        let count = case(has_null, lit(2_i64), Some(lit(1_i64)));
+        let rows = self.repeated(found.rows, count, "the copies for NULL")?;
+
+        let links = found.links.iter().map(|link| replaced(link, &ids, &rows.outputs));
+        let mut links = links.collect::<PlanResult<Vec<_>>>()?;
+        let key = case(outer_has_null, lit(1_i64), Some(lit(2_i64)));
+        links.push(key.eq(rows.outputs[ids.len()].clone()));
+        Ok(Correlated { rows, links, is_total: false })
     }
 
     /// Appends a `result` over the outer columns and over totals.
@@ -299,8 +374,8 @@ impl Planner<'_> {
         result: &Expr,
     ) -> PlanResult<Relation> {
         let Step::Aggregate(step) = &*rows.step else { unreachable!("totals are aggregates") };
-        let counts = step.counts();
-        let outer = Outer { schema: &DFSchema::empty(), columns: &left.columns };
+        let of_nothing = step.results_of_nothing()?;
+        let outer = Outer { schema: &DFSchema::empty(), columns: &left.columns, guard: None };
         let ids = outer.inner_ids(links.iter().chain([result]));
         let mut outputs = references(&left.columns);
 
@@ -308,9 +383,9 @@ impl Planner<'_> {
         let step = self.step_of_subquery(left, rows, &ids, &links)?;
 
         let coalesce = self.catalog.get_function_meta("ifnull").expect("it is built in");
-        let total = |(id, joined): (&Id, &Id)| match reference(*joined) {
-            count if counts.contains(id) => coalesce.call(vec![count, lit(0_i64)]),
-            other => other,
+        let total = |(id, joined): (&Id, &Id)| match of_nothing.get(id) {
+            Some(value) => coalesce.call(vec![reference(*joined), value.clone()]),
+            None => reference(*joined),
         };
         let totals: Vec<_> = ids.iter().zip(&step.sides[Side::Right].columns).map(total).collect();
         outputs.push(replaced(result, &ids, &totals)?);
@@ -325,7 +400,7 @@ impl Planner<'_> {
         mut found: Correlated,
         subquery: &Subquery<'_>,
     ) -> PlanResult<Relation> {
-        let outer = Outer { schema: subquery.schema, columns: &left.columns };
+        let outer = subquery.outer(&left.columns);
         let only_grows = !left.input.traits.changes && !found.rows.traits.changes;
 
         // One row for each key is enough. But a join of equal times frees its rows, which a `DISTINCT` would keep.
