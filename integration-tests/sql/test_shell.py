@@ -24,11 +24,12 @@ def has_text(file: Path) -> bool:
 
 
 class InShell(unittest.TestCase):
-    def start(self, *options: str) -> None:
+    def start(self, *options: str, **variables: str) -> None:
         self.terminal, other_end = pty.openpty()
         self.unread = self.printed = ""
         command = ["setsid", "--ctty", SQL, "--progress=off", *options]
-        self.shell = subprocess.Popen(command, stdin=other_end, stdout=other_end, stderr=other_end, env=os.environ | {"TERM": "xterm"})
+        environment = os.environ | variables | {"TERM": "xterm"}
+        self.shell = subprocess.Popen(command, stdin=other_end, stdout=other_end, stderr=other_end, env=environment)
 
         for end in (self.terminal, other_end):
             self.addCleanup(os.close, end)
@@ -133,11 +134,11 @@ class Shell(InShell):
         self.start()
         self.enter(f"CREATE VIEW v AS SELECT b FROM '{file}'; CREATE VIEW w AS SELECT b * 111 AS c FROM v;")
 
-        for spoil in (lambda: file.write_text("a\n1\n"), file.unlink):
+        for cause, spoil in {"unknown column 'b'": lambda: file.write_text("a\n1\n"), f"can't read {file}": file.unlink}.items():
             spoil()
             self.assertIn("42\r", self.enter("SELECT 40 + 2;"))
-            self.type("SELECT * FROM v;\r", f"the view 'v' reads '{file}'", "sql> ")
-            self.type("SELECT * FROM w;\r", "the view 'w' reads 'v'", "sql> ")
+            for statement, view in {"SELECT * FROM v": "v", "SELECT * FROM w": "w", "DESCRIBE w": "w"}.items():
+                self.type(f"{statement};\r", f"the view '{view}' as it was created: {cause}", "restore its input", "sql> ")
 
         file.write_text("b\n3\n")
         self.assertIn("333", self.enter("SELECT * FROM w;"))
@@ -173,6 +174,18 @@ class Shell(InShell):
             spoil()
             self.assertRegex(self.enter("SELECT b * 111, i, m['x'][1] FROM f;"), "222 +1970-01-01 09:00:00[.0]* +1.5")
         self.assertEqual(sum(len(part.read_text().splitlines()) for part in output.glob("part-*")), 1)
+
+    def test_a_select_neither_restores_nor_saves_state(self) -> None:
+        state = folder()
+        config = saved(f"execution.checkpointing.dir: {state}\nexecution.checkpointing.interval: 1 s\n", "tidegate.yaml")
+        for options, variables in [([f"--checkpoint-dir={state}"], {}), ([], {"TIDEGATE_CONFIG": config})]:
+            self.start("--restore=latest", *options, **variables)
+            self.enter(T)
+            for query in ("count(*) * 111 FROM t", "count(*) * 111 FROM t", "n * 111 FROM t GROUP BY n"):
+                self.assertIn("333", self.enter(f"SELECT {query};"))
+
+            self.assertIn("333", self.enter("SET pipeline.name = totals; SELECT count(*) * 111 FROM t;"))
+            self.assertEqual(list(state.iterdir()), [])
 
     def test_jobs_with_the_same_target_do_not_end_each_other(self) -> None:
         state = folder()

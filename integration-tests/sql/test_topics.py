@@ -128,5 +128,5 @@ class Topics(Refusing):
             self.send('{"id": 2, "n": 5, "l": [6], "r": {"a b": true}, "late": 7}')
             wait_until(lambda: job.poll() is not None)
 
-        for words in ('"id":2,"n":"5","l":["6"],"r":{"a b":"true"', "'n' of kafka://", "the field 'late' is left out"):
+        for words in ('"id":2,"n":"5","l":["6"],"r":{"a b":"true"', "'n' of kafka://", "'late' is left out, because the rows that were sampled"):
             self.assertIn(words, log.read_text())

@@ -3,7 +3,6 @@
 import json
 import os
 import re
-import shutil
 import signal
 import subprocess
 import threading
@@ -11,6 +10,7 @@ import unittest
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from urllib.parse import urlsplit
 
 from engines import (
     HERE,
@@ -85,6 +85,10 @@ class InTurn(unittest.TestCase):
             self.assertEqual(ended.stdout, "")
             self.assertIn("unknown column 'm'", ended.stderr)
 
+    def test_a_temporary_folder_of_checkpoints_keeps_the_order(self) -> None:
+        ended = attempt(f"{SYNC} SET execution.checkpointing.interval = 1s; {self.tables} {self.copies}")
+        self.assertEqual(written(self.b), [10, 20, 30], ended.stderr)
+
     def test_json_is_one_plan_if_one_job_is_possible(self) -> None:
         ended = attempt(f"{SYNC} {self.tables} INSERT INTO a VALUES (1); INSERT INTO b VALUES (2)", "--plan=json")
         self.assertIn("vertices", json.loads(ended.stdout))
@@ -107,6 +111,7 @@ class InTurn(unittest.TestCase):
             (late_mode + "INSERT INTO b VALUES (2)", [], "a separate job would fail", [2]),
             ("INSERT INTO o VALUES (1);" * 100 + "INSERT INTO b VALUES (2)", [], "at most 100 jobs", [2]),
             ("INSERT INTO b VALUES (2); SELECT 1", [f"--checkpoint-dir={folder()}"], "can't resume", [2]),
+            ("INSERT INTO a VALUES (1); INSERT INTO b VALUES (2)", [f"--job-new-savepoint={folder() / 'new'}"], "saved state", []),
         ]:
             with self.subTest(words):
                 self.setUp()
@@ -164,43 +169,28 @@ class Resuming(unittest.TestCase):
         self.assertEqual((ended.stdout, written(self.a), written(self.b)), ("", list(range(1, 501)), [8]), ended.stderr)
         return ended.stderr
 
-    def test_a_kill_in_the_second_statement_does_not_repeat_the_first(self) -> None:
-        self.assertIn("+I[7]", self.interrupt(self.script, "into-a", signal.SIGKILL, "--restore=latest"))
-        self.assertEqual(written(self.b), [])
-        self.assertIn("ran in turn", attempt(self.tables + self.statements, *self.options, "--restore=latest").stderr)
+    def test_a_script_with_checkpoints_is_one_job(self) -> None:
+        log = self.interrupt(self.script, "o", signal.SIGKILL, after="+I[7]")
+        self.assertRegex(log, f"{DESPITE}.*can't resume")
 
-        for _ in range(2):
-            self.assertNotIn(DESPITE, self.assert_resumes(self.script))
+        self.assertRegex(self.assert_resumes(self.script), f"{DESPITE}.*saved state")
+        self.assertNotIn(DESPITE, self.assert_resumes(self.tables + self.statements))
 
-    def test_a_total_of_the_first_statement_is_not_written_again(self) -> None:
-        total = "INSERT INTO o SELECT sum(n) FROM (VALUES (3), (4)) v (n);"
-        script = "SET execution.runtime-mode = batch;" + self.script.replace("INSERT INTO o VALUES (7);", total)
-        self.assertIn("+I[7]", self.interrupt(script, "into-a", signal.SIGKILL))
-        self.assert_resumes(script)
+    def test_a_savepoint_has_all_statements(self) -> None:
+        log = self.interrupt(self.script, "o", signal.SIGTERM, f"--savepoint-dir={folder()}", after="+I[7]")
+        self.assert_resumes(self.script, log.rpartition("savepoint: ")[2].split()[0])
 
-    def test_a_savepoint_stops_the_whole_script(self) -> None:
-        script = "SET pipeline.name = x;" + self.script
-        log = self.interrupt(script, "x-into-a", signal.SIGTERM, f"--savepoint-dir={folder()}")
-        self.assertEqual(written(self.b), [])
-        self.assert_resumes(script, log.rpartition("savepoint: ")[2].split()[0])
-
-    def test_the_state_of_one_job_keeps_the_statements_together(self) -> None:
-        self.interrupt(self.tables + self.statements, "o", signal.SIGKILL, after="+I[7]")
-        self.assertIn("restored state", self.assert_resumes(self.script))
-
-    def test_the_checkpoints_of_an_earlier_start_do_not_count(self) -> None:
-        run(self.script, *self.options)
-        for place in (self.a, self.b):
-            shutil.rmtree(place)
-
-        self.interrupt(self.script, "into-a", signal.SIGKILL)
-        self.assert_resumes(self.script)
+    def test_the_statements_of_a_set_may_be_swapped(self) -> None:
+        inserts = ["INSERT INTO a SELECT n FROM t;", "INSERT INTO b VALUES (8);"]
+        start = f"{SYNC} {self.tables} INSERT INTO o VALUES (7); BEGIN STATEMENT SET;"
+        self.interrupt(f"{start} {inserts[0]} {inserts[1]} END", "o", signal.SIGKILL, after="+I[7]")
+        self.assert_resumes(f"{start} {inserts[1]} {inserts[0]} END")
 
     def test_a_folder_that_is_set_late_holds_for_all_statements(self) -> None:
         self.options = []
         settings = f"SET execution.checkpointing.dir = '{self.state}'; SET execution.checkpointing.interval = 50ms;"
         script = SYNC + self.tables + self.statements.replace("(7);", f"(7); {settings}")
-        self.interrupt(script, "into-a", signal.SIGKILL)
+        self.interrupt(script, "o", signal.SIGKILL, after="+I[7]")
         self.assert_resumes(script)
 
     def test_values_keep_their_order_through_a_kill(self) -> None:
@@ -252,11 +242,61 @@ class InSystems(WithTables):
             tables = f"CREATE TABLE w ({PAIRS}) {postgres('jdbc', table)} CREATE TABLE r ({PAIRS}) {postgres('jdbc', name.format(table))}"
             self.assertEqual(answer(tables + "INSERT INTO w VALUES (1, 1); SELECT count(*) FROM r"), counted([[1]]), name)
 
+    def test_a_select_that_cant_wait_runs_with_a_warning(self) -> None:
+        table, other = self.database("n INT"), unique()
+        sql(f"CREATE DATABASE {other}")
+        self.addCleanup(sql, f"DROP DATABASE {other} WITH (FORCE)")
+        here = os.environ["TIDEGATE_POSTGRES"]
+        there = urlsplit(here)._replace(path=f"/{other}").geturl()
+
+        for url, name, warns in [(here, f"public.{table}", True), (there, f"public.{table}", False), (there, table, False)]:
+            read = postgres("jdbc", name).replace("${TIDEGATE_POSTGRES}", url)
+            tables = f"{ENDLESS} CREATE TABLE w (n INT) {postgres('jdbc', table)} CREATE TABLE r (n INT) {read}"
+            for options in ([], [f"--checkpoint-dir={folder()}"]):
+                with self.subTest(name, url=url, options=options):
+                    ended = attempt(f"{tables} INSERT INTO w SELECT n FROM e; SELECT * FROM r", "--check", *options)
+                    self.assertEqual((ended.returncode, "may miss those rows" in ended.stderr), (0, warns), ended.stderr)
+
+    def test_a_script_that_cant_have_checkpoints_writes_nothing(self) -> None:
+        first, second = self.database("n INT"), self.database("n INT")
+        tables = f"{SYNC} {OUT} CREATE TABLE t (n INT) {postgres('jdbc', first)} CREATE TABLE u (n INT) {postgres('jdbc', second)}"
+        copies = "INSERT INTO t VALUES (1); INSERT INTO u SELECT * FROM t"
+
+        for statements, options, words in [
+            (copies, [f"--checkpoint-dir={folder()}"], "no folder of checkpoints"),
+            ("SET execution.checkpointing.interval = 1s; INSERT INTO o VALUES (1); INSERT INTO t VALUES (1)", [], "lose or repeat"),
+        ]:
+            for check in ([], ["--check"]):
+                ended = attempt(tables + statements, *options, *check)
+                self.assertEqual((ended.returncode, ended.stdout, query(f"TABLE {first}")), (1, "", []))
+                self.assertIn(words, ended.stderr)
+
+    def test_an_edit_resumes_as_it_does_without_the_setting(self) -> None:
+        source = files(saved("1\n2\n", "rows.csv"), "csv")
+        inserts = [f"INSERT INTO m SELECT k, {v} FROM a;" for v in (1, 2, 3)]
+
+        for before, after in [(inserts[1:], inserts), (inserts, inserts[1:])]:
+            table, options = self.database("k INT, v INT"), [f"--checkpoint-dir={folder()}", "--restore=latest"]
+            start = f"{SYNC} CREATE TABLE a (k INT) {source} CREATE TABLE m (k INT, v INT) {postgres('jdbc', table)}"
+            run(start + "".join(before), *options)
+            rows = query(f"TABLE {table} ORDER BY k, v")
+
+            run(start + "".join(after), *options)
+            self.assertEqual((len(rows), query(f"TABLE {table} ORDER BY k, v")), (2 * len(before), rows))
+
+    def test_a_script_starts_over_without_its_rows_and_checkpoints(self) -> None:
+        table = self.database("v INT")
+        script = f"{SYNC} CREATE TABLE m (v INT) {postgres('jdbc', table)} INSERT INTO m VALUES (1); INSERT INTO m VALUES (2)"
+        for _ in range(2):
+            sql(f"TRUNCATE {table}")
+            run(script, f"--checkpoint-dir={folder()}", "--restore=latest")
+            self.assertEqual(query(f"TABLE {table} ORDER BY v"), ["1", "2"])
+
     def test_a_limit_ends_a_script_after_its_inserts(self) -> None:
         script = self.topic("k", "v INT", PLAIN) + "INSERT INTO k VALUES (1), (2); SELECT * FROM k LIMIT 2"
         self.assertEqual(answer(script), counted([[1], [2]]))
 
-    def test_jobs_in_turn_commit_to_one_target_exactly_once(self) -> None:
+    def test_statements_commit_to_one_target_exactly_once(self) -> None:
         once = f"{PLAIN}, 'sink.delivery-guarantee' = 'exactly-once', 'sink.transactional-id-prefix' = '{unique()}'"
         table = self.database("v INT")
         script = f"{SYNC} {self.one_partition('v INT', once)} CREATE TABLE p (v INT) {postgres('jdbc', table)}"

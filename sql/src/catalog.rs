@@ -19,7 +19,7 @@ use crate::functions::Functions;
 use crate::options::Setting;
 use crate::parse::rewrite::{HINTED, Rewrite, call_proctime};
 use crate::parse::{Hint, Statement};
-use crate::problem::{PlanResult, Problem, refuse};
+use crate::problem::{PlanResult, refuse};
 use crate::row::zones;
 use crate::tables::{Listed, Table, inference};
 use arrow::datatypes::{DataType, Schema, SchemaRef};
@@ -248,10 +248,6 @@ pub fn has_subqueries(query: &LogicalPlan) -> bool {
     query.exists(|node| Ok(is_found(node))).unwrap_or(false)
 }
 
-pub fn outdated(view: &str, changed: &str) -> Problem {
-    Problem::new(format_args!("the view '{view}' reads '{changed}', which has been altered or dropped since; DROP the view, and create it again")).near(view)
-}
-
 impl ContextProvider for Catalog {
     fn get_table_source(
         &self,
@@ -269,7 +265,7 @@ impl ContextProvider for Catalog {
                 Ok(view.clone())
             }
             Named::Table(table, _) => Ok(table.clone()),
-            Named::OutdatedView(changed) => Err(outdated(name.table(), changed).into()),
+            Named::OutdatedView(reason) => Err(reason.problem_of(name.table()).into()),
         }
     }
 

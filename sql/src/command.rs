@@ -4,7 +4,6 @@ mod endless_files;
 mod jobs;
 mod name;
 mod preview;
-mod resumption;
 mod shell;
 mod turns;
 
@@ -20,8 +19,8 @@ use std::ops::ControlFlow;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, ExitCode};
-use tidegate::actors::cluster_client::SQL_PROGRAM_MARKER;
-use tidegate::config::Config;
+use tidegate::actors::cluster_client::{MasterRole, SQL_PROGRAM_MARKER};
+use tidegate::actors::remote::Assignment;
 use tidegate::eprintln;
 use tidegate::prelude::*;
 use tidegate_connectors::kit::advice::set_wording;
@@ -70,6 +69,10 @@ struct Arguments {
 
     #[command(flatten, next_help_heading = "Options of the job")]
     job: EnvArgs,
+
+    // The options of the job declare it, but have no field for it.
+    #[arg(from_global)]
+    job_new_savepoint: Option<String>,
 }
 
 impl Arguments {
@@ -83,16 +86,19 @@ impl Arguments {
 
     /// Returns `false` if the job has other processes, or if this process only plays a part in it.
     fn is_only_process(&self) -> bool {
-        // A cluster starts its processes without the options that have submitted the job.
-        let options = EnvArgs { progress: self.job.progress, ..EnvArgs::default() };
-        let env = StreamEnv::with_config(options, Config::default());
-        !self.has_other_processes() && starts_job(&env)
+        !self.has_other_processes() && !is_worker_or_master()
+    }
+
+    /// Returns `false` if this process only describes the job, or if another one has started that.
+    fn starts_job(&self) -> bool {
+        let describes = self.check || self.job.plan.is_some() || self.job_new_savepoint.is_some();
+        !describes && !is_worker_or_master()
     }
 }
 
-/// Returns `true` if this process starts the job of an environment, and is no worker or master of it.
-fn starts_job(env: &StreamEnv) -> bool {
-    env.once(|| Err(())).is_err()
+/// Returns `true` if another process has started this one for a job. A cluster leaves out the options that have submitted that.
+fn is_worker_or_master() -> bool {
+    Assignment::from_environment().is_some() || MasterRole::from_environment().is_some()
 }
 
 /// Runs the program with the arguments of this process.
@@ -156,7 +162,7 @@ fn run(arguments: Arguments, words: Vec<OsString>) -> Result {
 
     for job in arguments.jobs_of(&statements, written)? {
         if arguments.has_other_processes() {
-            check_secrets(&job.script)?;
+            check_secrets(&job)?;
         }
         if arguments.run_job(&job)? == ControlFlow::Break(()) {
             break;

@@ -57,8 +57,6 @@ pub struct Builder<'a> {
     pub interruption: Option<Stop>,
     /// The age at which a file is finished, for tables that don't set one.
     pub roll_interval: Option<Duration>,
-    /// Each sink saves these beside its own.
-    pub sink_parameters: StateParameters,
 }
 
 impl<'a> Builder<'a> {
@@ -74,7 +72,6 @@ impl<'a> Builder<'a> {
             stop: Stop::default(),
             interruption: None,
             roll_interval: None,
-            sink_parameters: StateParameters::default(),
         }
     }
 
@@ -175,9 +172,7 @@ impl<'a> Builder<'a> {
 
         // With this, checkpoints also show the targets that have no state, so an edited script can tell its job from others.
         let target =
-            self.sink_parameters
-                .clone()
-                .changeable(TARGET_PARAMETER, table.fingerprint(), |_| true);
+            StateParameters::default().changeable(TARGET_PARAMETER, table.fingerprint(), |_| true);
         sink.with_parameters(target).name(&name).uid(&uid);
         Ok(())
     }

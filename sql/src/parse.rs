@@ -195,14 +195,6 @@ impl Statement {
         })
     }
 
-    /// Returns its texts in single quotes.
-    pub fn texts(&self) -> impl Iterator<Item = &str> {
-        self.tokens.iter().filter_map(|token| match &token.token {
-            Token::SingleQuotedString(text) => Some(text.as_str()),
-            _ => None,
-        })
-    }
-
     /// Returns the statement as later jobs see it, if it concerns them.
     pub fn for_later_jobs(&self) -> Option<Statement> {
         let lasts = matches!(

@@ -71,6 +71,11 @@ impl Problem {
         Problem::new(format_args!("unknown {kind} '{shown}'{advice}")).near(name)
     }
 
+    /// Returns its text without the position.
+    pub fn message(&self) -> &str {
+        &self.message
+    }
+
     /// Sets the position, unless a more exact one is known.
     pub fn at(mut self, position: impl Into<Option<Position>>) -> Self {
         self.position = self.position.or(position.into());

@@ -137,6 +137,10 @@ impl Script {
         }
     }
 
+    pub fn has_select(&self) -> bool {
+        self.queries.iter().any(|query| matches!(query.target, Target::Reader(_)))
+    }
+
     /// Returns `true` if a table of its `SELECT` depends on the target of an `INSERT` before that.
     pub fn reads_after_insert(&self, depends: fn(&Table, &Table) -> bool) -> bool {
         let mut written = Vec::new();
@@ -243,7 +247,7 @@ fn add_select(
 fn check_files(planner: &Planner<'_>, plan: &Plan) -> PlanResult {
     for (written, _) in &plan.inserts {
         if let Some(read) = planner.tables.iter().find(|read| read.reads_output_of(written)) {
-            refuse!(near: &written.name, "'{}' would read what '{}' writes in the same job; write somewhere else, or use a view, or run them in turn with SET '{DML_SYNC}' = 'true'", read.name, written.name);
+            refuse!(near: &written.name, "'{}' would read what '{}' writes in the same job; write somewhere else, or use a view, or run them in turn with SET '{DML_SYNC}' = 'true' and no folder of checkpoints", read.name, written.name);
         }
     }
     Ok(())

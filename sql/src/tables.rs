@@ -339,19 +339,20 @@ impl Table {
         Checksum::of(place.trim_end_matches('/').as_bytes()).to_string()
     }
 
-    /// Also returns `true` for another declaration of what seems to be the same topic or table.
-    pub fn may_read_output_of(&self, written: &Table) -> bool {
-        let both = self
-            .connector_as::<postgres::Postgres>()
-            .zip(written.connector_as::<postgres::Postgres>());
-        let is_namesake = match both {
-            Some((own, written)) => {
-                own.table.trim_start_matches("public.")
-                    == written.table.trim_start_matches("public.")
-            }
+    /// Returns `true` if a `SELECT` from it can't share a job with an earlier `INSERT` into another table.
+    pub fn must_wait_for(&self, written: &Table) -> bool {
+        self.reads_output_of(written)
+            || self.remote_name == written.remote_name && self.is_namesake_of(written)
+    }
+
+    /// Returns `true` if it ends, and seems to be another declaration of the same topic or table.
+    pub fn is_namesake_of(&self, written: &Table) -> bool {
+        let both = self.connector_as::<postgres::Postgres>().zip(written.connector_as());
+        let has_same_name = match both {
+            Some((own, written)) => own.may_be(written),
             None => self.remote_name.is_some() && self.remote_name == written.remote_name,
         };
-        self.reads_output_of(written) || is_namesake && self.is_bounded()
+        has_same_name && self.is_bounded()
     }
 
     /// Returns `true` if it ends, and is in the kind of database or broker that another table writes.

@@ -21,8 +21,36 @@ pub enum Named {
     /// A table, with its definition unless it is a file or a program's.
     Table(Arc<CatalogTable>, Option<Arc<TableDefinition>>),
     View(Arc<View>),
-    /// A view over this name, which has been dropped or altered since.
-    OutdatedView(String),
+    OutdatedView(Outdated),
+}
+
+/// The reason why the queries of a view fail.
+#[derive(Clone)]
+pub enum Outdated {
+    /// It reads this name, which has been dropped or altered since.
+    Name(String),
+    /// An earlier job has created it, and its query now fails with this message.
+    Input(String),
+    /// An earlier job has created it, and no statement of this one uses it, so it has no plan.
+    Unused,
+}
+
+impl Outdated {
+    /// Returns the error of a statement that uses the view.
+    pub fn problem_of(&self, view: &str) -> Problem {
+        let message = match self {
+            Outdated::Name(name) => format!(
+                "the view '{view}' reads '{name}', which has been altered or dropped since; DROP the view, and create it again"
+            ),
+            Outdated::Input(cause) => format!(
+                "could not read the view '{view}' as it was created: {cause}; restore its input, or DROP the view"
+            ),
+            Outdated::Unused => {
+                format!("the view '{view}' has no plan; DROP it, and create it again")
+            }
+        };
+        Problem::new(message).near(view)
+    }
 }
 
 impl Catalog {
@@ -45,15 +73,27 @@ impl Catalog {
         self.insert(&path, Entry { named: Named::Table(Arc::new(table), None), declaration: None })
     }
 
-    /// Adds a view whose queries fail, because `changed` is no longer what it has read.
+    /// Adds the view of an earlier job without a plan. It has a `problem` if planning has failed.
     pub fn add_outdated_view(
         &mut self,
         path: &[String],
-        changed: String,
+        problem: Option<&Problem>,
         statement: &Statement,
     ) -> PlanResult {
+        let reason = problem.map_or(Outdated::Unused, |problem| self.first_cause(problem));
         let declaration = Some(statement.text.clone());
-        self.insert(path, Entry { named: Named::OutdatedView(changed), declaration })
+        self.insert(path, Entry { named: Named::OutdatedView(reason), declaration })
+    }
+
+    /// Returns the cause of a problem. If that is about a view, the cause is what has changed below it.
+    fn first_cause(&self, problem: &Problem) -> Outdated {
+        let of_view = self.entries.iter().find_map(|(name, entry)| match &entry.named {
+            Named::OutdatedView(reason @ Outdated::Input(_)) => {
+                (reason.problem_of(&name.table).message() == problem.message()).then_some(reason)
+            }
+            _ => None,
+        });
+        of_view.cloned().unwrap_or_else(|| Outdated::Input(problem.message().to_owned()))
     }
 
     /// Prepares the `CREATE` of a table or a view, and returns `true` if its name is free.
@@ -157,7 +197,7 @@ impl Catalog {
             if let Named::View(view) = &entry.named
                 && let Some(gone) = view.reads.difference(&names).next()
             {
-                entry.named = Named::OutdatedView(gone.to_string());
+                entry.named = Named::OutdatedView(Outdated::Name(gone.to_string()));
             }
         }
     }

@@ -1,9 +1,8 @@
 //! Runs one job of a script.
 
+use super::Arguments;
 use super::endless_files::Finishing;
 use super::name::{self, Search};
-use super::turns::Turn;
-use super::{Arguments, starts_job};
 use crate::answer::{Notation, Printer};
 use crate::job::Builder;
 use crate::plan::Plan;
@@ -11,37 +10,55 @@ use crate::problem::{PlanResult, Problem, refuse};
 use crate::script::{Reader, Script};
 use crate::settings::{CHECKPOINT_FOLDER, CHECKPOINT_INTERVAL, Edition};
 use std::ops::ControlFlow;
-use std::path::PathBuf;
+use std::path::Path;
 use tempfile::TempDir;
-use tidegate::JOB_NAME_VARIABLE;
 use tidegate::actors::remote::WorkerCommand;
-use tidegate::config::Config;
-use tidegate::eprintln;
+use tidegate::config::{Config, KEYS};
 use tidegate::prelude::*;
+use tidegate::{CheckpointArgs, JOB_NAME_VARIABLE, eprintln};
 
 const SAVEPOINT_FOLDER: &str = "execution.checkpointing.savepoint-dir";
 
-/// Returns the folder that the command line names, or else the script or the configuration.
-fn folder_of(given: &Option<PathBuf>, key: &str, script: &Script) -> PlanResult<Option<PathBuf>> {
+const FOLDER_ADVICE: &str = "give --checkpoint-dir DIR, or SET 'execution.checkpointing.dir'";
+
+/// Returns `true` if the command line, the script or the configuration names a folder.
+fn has_folder(given: Option<&Path>, key: &str, script: &Script) -> PlanResult<bool> {
     let config = Config::of_process().map_err(Problem::new)?;
-    let set = script.settings.options.text(key).or(config.text(key).map(str::to_owned));
-    Ok(given.clone().or(set.map(PathBuf::from)))
+    Ok(given.is_some() || script.settings.options.get(key).is_some() || config.text(key).is_some())
+}
+
+/// Returns the configuration of this process without what concerns checkpoints.
+fn config_without_checkpoints() -> PlanResult<Config> {
+    let all = Config::of_process().map_err(Problem::new)?;
+    let mut config = Config::default();
+    for name in KEYS.iter().map(|key| key.name) {
+        let is_kept = !name.starts_with("execution.checkpointing.") && name != "restart-strategy";
+        if is_kept && let Some(value) = all.text(name) {
+            config.replace(name, value, "the configuration").map_err(Problem::new)?;
+        }
+    }
+    Ok(config)
 }
 
 impl Arguments {
-    pub(super) fn checkpoint_folder(&self, script: &Script) -> PlanResult<Option<PathBuf>> {
-        folder_of(&self.job.checkpoints.checkpoint_dir, CHECKPOINT_FOLDER, script)
+    pub(super) fn has_checkpoint_folder(&self, script: &Script) -> PlanResult<bool> {
+        has_folder(self.job.checkpoints.checkpoint_dir.as_deref(), CHECKPOINT_FOLDER, script)
     }
 
     pub(super) fn has_savepoint_folder(&self, script: &Script) -> PlanResult<bool> {
-        Ok(folder_of(&self.job.checkpoints.savepoint_dir, SAVEPOINT_FOLDER, script)?.is_some())
+        has_folder(self.job.checkpoints.savepoint_dir.as_deref(), SAVEPOINT_FOLDER, script)
+    }
+
+    /// Returns `true` for a `SELECT` in the shell, which neither restores nor saves state. It would share that with each other one,
+    /// and under a `pipeline.name` with an `INSERT`.
+    fn is_query_of_shell(&self, script: &Script) -> bool {
+        self.for_shell && script.has_select()
     }
 
     /// Runs or checks one job. Breaks if a savepoint has stopped it, so that later jobs don't start.
-    pub(super) fn run_job(&self, turn: &Turn) -> Result<ControlFlow<()>> {
-        let Turn { script, saving, .. } = turn;
-        let has_checkpoints = self.checkpoint_folder(script)?.is_some()
-            || saving.as_ref().is_some_and(|saving| saving.folder.is_some());
+    pub(super) fn run_job(&self, script: &Script) -> Result<ControlFlow<()>> {
+        let has_checkpoints =
+            self.has_checkpoint_folder(script)? && !self.is_query_of_shell(script);
         let reader = if self.is_submitted() {
             Reader::Nobody(
                 "on a cluster, nobody would see the answer of a SELECT; write it to a table with INSERT INTO",
@@ -52,7 +69,7 @@ impl Arguments {
         let plan = script.plan(&reader, "", Edition::Present)?;
         plan.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
 
-        let (mut env, temporary) = self.environment(turn, &plan, has_checkpoints)?;
+        let (mut env, temporary) = self.environment(script, &plan, has_checkpoints)?;
         if !self.check && self.job.plan.is_none() {
             env.once(|| script.print_reports())?;
         }
@@ -61,21 +78,18 @@ impl Arguments {
         }
         plan.check_runs(env.has_saved_state() || self.has_other_processes())?;
 
-        let finishing = if !self.check && starts_job(&env) {
+        let finishing = if self.starts_job() {
             Finishing::of(self, &env, &plan, self.has_savepoint_folder(script)?)
         } else {
             Finishing::default()
         };
         let may_have_other_state = plan.differs_from_first_edition && env.has_saved_state();
         if may_have_other_state && let Ok(earlier) = script.plan(&reader, "", Edition::First) {
-            self.add_operators(&env, turn, earlier, &finishing)?;
+            self.add_operators(&env, script, earlier, &finishing)?;
             env.keep_as_earlier_plan();
         }
-        let name = match saving {
-            Some(saving) => saving.name.clone(),
-            None => self.name_job(&mut env, script, &plan)?,
-        };
-        self.add_operators(&env, turn, plan, &finishing)?;
+        let name = self.name_job(&mut env, script, &plan)?;
+        self.add_operators(&env, script, plan, &finishing)?;
 
         if self.check {
             env.graph(&name)?;
@@ -91,16 +105,13 @@ impl Arguments {
 
     /// Returns the name of the job, and passes it on to workers, which must not search again.
     fn name_job(&self, env: &mut StreamEnv, script: &Script, plan: &Plan) -> Result<String> {
-        let mut continued = Ok(None);
+        let mut continued = None;
         if let Some(mut search) = Search::new(env, script, plan) {
             search.may_drop = self.job.checkpoints.allow_non_restored_state;
             search.has_neighbours = self.for_shell;
-            continued = search.run();
+            continued = search.run()?;
         }
-        if !self.for_shell && !matches!(continued, Ok(Some(_))) {
-            name::check_not_run_in_turn(env, script, plan)?;
-        }
-        let Some(name) = continued? else { return Ok(name::of_new_job(script, plan)) };
+        let Some(name) = continued else { return Ok(name::of_new_job(script, plan)) };
 
         if let Some(workers) = &mut env.run_settings_mut().workers {
             let arguments = std::env::args_os().skip(1);
@@ -115,23 +126,26 @@ impl Arguments {
     /// Also returns the temporary folder of a job that has an interval of checkpoints, but no place for them.
     fn environment(
         &self,
-        Turn { script, saving, .. }: &Turn,
+        script: &Script,
         plan: &Plan,
         has_folder: bool,
     ) -> PlanResult<(StreamEnv, Option<TempDir>)> {
         let mut job = self.job.clone();
         job.env.extend(script.variables.iter().cloned());
-        if let Some(saving) = saving {
-            job.checkpoints.checkpoint_dir = saving.folder.clone();
-            job.checkpoints.restore = saving.restore.clone();
+        if self.is_query_of_shell(script) {
+            job.checkpoints = CheckpointArgs::default();
+            let mut config = config_without_checkpoints()?;
+            script.settings.configure(&mut config, false)?;
+            return Ok((StreamEnv::with_config(job, config), None));
         }
 
         let mut temporary = None;
         if let Some(interval) =
             script.settings.options.get(CHECKPOINT_INTERVAL).filter(|_| !has_folder)
         {
+            self.check_runs_without_folder(script, plan)?;
             temporary =
-                self.temporary_folder(plan).map_err(|problem| problem.at(interval.position))?;
+                Self::temporary_folder(plan).map_err(|problem| problem.at(interval.position))?;
             job.checkpoints.checkpoint_dir = temporary.as_ref().map(|folder| folder.path().into());
         }
 
@@ -140,11 +154,15 @@ impl Arguments {
         Ok((StreamEnv::with_config(job, config), temporary))
     }
 
-    fn temporary_folder(&self, plan: &Plan) -> PlanResult<Option<TempDir>> {
-        const ADVICE: &str = "give --checkpoint-dir DIR, or SET 'execution.checkpointing.dir'";
+    /// Refuses a job that has an interval of checkpoints, and for which a temporary folder is not enough.
+    pub(super) fn check_runs_without_folder(&self, script: &Script, plan: &Plan) -> PlanResult {
+        let Some(interval) = script.settings.options.get(CHECKPOINT_INTERVAL) else {
+            return Ok(());
+        };
         if self.has_other_processes() {
             refuse!(
-                "'{CHECKPOINT_INTERVAL}' needs a folder of checkpoints that all processes share; {ADVICE}"
+                at: interval.position,
+                "'{CHECKPOINT_INTERVAL}' needs a folder of checkpoints that all processes share; {FOLDER_ADVICE}"
             );
         }
 
@@ -154,39 +172,39 @@ impl Arguments {
             plan.inserts.iter().map(|(table, _)| table).filter(|table| table.abilities().commits);
         if let Some(table) = read.chain(written).next() {
             refuse!(
-                "without a folder of checkpoints, '{}' would lose or repeat rows after a crash; {ADVICE}",
+                at: interval.position,
+                "without a folder of checkpoints, '{}' would lose or repeat rows after a crash; {FOLDER_ADVICE}",
                 table.name
             );
         }
+        Ok(())
+    }
+
+    fn temporary_folder(plan: &Plan) -> PlanResult<Option<TempDir>> {
         // An answer on the screen gains nothing from checkpoints.
         if plan.inserts.is_empty() {
             return Ok(None);
         }
 
         eprintln!(
-            "warning: checkpoints go to a temporary folder, so the job can't resume after this process; {ADVICE}"
+            "warning: checkpoints go to a temporary folder, so the job can't resume after this process; {FOLDER_ADVICE}"
         );
         let folder = TempDir::with_prefix("tidegate-checkpoints-");
-        Ok(Some(
-            folder.map_err(|error| {
-                format!("could not create a temporary folder: {error}; {ADVICE}")
-            })?,
-        ))
+        Ok(Some(folder.map_err(|error| {
+            format!("could not create a temporary folder: {error}; {FOLDER_ADVICE}")
+        })?))
     }
 
     fn add_operators(
         &self,
         env: &StreamEnv,
-        turn: &Turn,
+        script: &Script,
         plan: Plan,
         finishing: &Finishing,
     ) -> Result {
-        let mut builder = Builder::new(env, &turn.script, String::new());
+        let mut builder = Builder::new(env, script, String::new());
         builder.roll_interval = finishing.roll_interval;
         builder.interruption = finishing.stop();
-        if let Some(saving) = &turn.saving {
-            builder.sink_parameters = saving.parameters();
-        }
 
         if let Some(answer) = builder.add(plan, Default::default())? {
             let notation = Notation { format: self.format, escape_formulas: self.escape_formulas };

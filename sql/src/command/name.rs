@@ -20,29 +20,6 @@ pub(super) fn of_new_job(script: &Script, plan: &Plan) -> String {
     script.settings.job_name().or_else(first_target).unwrap_or("query".to_owned())
 }
 
-/// Returns the name of a job that runs in turn with others. It stays the same if they are edited.
-pub(super) fn of_turn(script: &Script, target: &str) -> String {
-    let start = script.settings.job_name().map_or(String::new(), |name| name + "-");
-    format!("{start}into-{target}")
-}
-
-/// Fails if a job would start from nothing, although one of its statements has checkpoints from a run in turn.
-pub(super) fn check_not_run_in_turn(env: &StreamEnv, script: &Script, plan: &Plan) -> Result {
-    let Some(saved) = env.resumable_jobs() else { return Ok(()) };
-    let has_none = |name: &str| matches!(saved.newest(name), Ok(None));
-
-    let new = of_new_job(script, plan);
-    let mut turns = plan.inserts.iter().map(|(table, _)| of_turn(script, &table.name));
-    match turns.rfind(|name| has_none(&new) && !has_none(name)) {
-        None => Ok(()),
-        Some(old) => Err(Error::user(format_args!(
-            "could not resume: the job '{new}' has no checkpoint, but '{old}' has, which ran in turn with others; run the script \
-             as before, or keep only the statements of that job and add {}",
-            naming(&old)
-        ))),
-    }
-}
-
 /// The search for the job that a script continues.
 pub(super) struct Search<'a> {
     saved: SavedJobs<'a>,
@@ -144,9 +121,11 @@ impl<'a> Search<'a> {
             saved.iter().map(|metadata| self.likeness(&metadata.job, metadata)).collect();
         let new = &self.targets[0].name;
 
-        if let Some(Likeness { name: old, .. }) =
-            newest(jobs.iter().filter(|job| self.is_alike(job)))
-        {
+        let is_alike = |job: &&Likeness| {
+            let is_renamed = job.shares_source && job.shares_output && !self.has_neighbours;
+            job.shares_source_and_target() || is_renamed
+        };
+        if let Some(Likeness { name: old, .. }) = newest(jobs.iter().filter(is_alike)) {
             return Err(Error::user(format_args!(
                 "could not resume: the job '{new}' has no checkpoint, but '{old}' has, and uses the same tables; add {} to \
                  continue that job, or {} to start a new one",
@@ -164,16 +143,6 @@ impl<'a> Search<'a> {
             );
         }
         Ok(())
-    }
-
-    fn is_alike(&self, job: &Likeness) -> bool {
-        let is_renamed = job.shares_source && job.shares_output && !self.has_neighbours;
-        job.shares_source_and_target() || is_renamed
-    }
-
-    /// Returns `true` if a checkpoint may be that of an earlier form of the script.
-    pub fn resembles(&self, checkpoint: &CheckpointMetadata) -> bool {
-        self.is_alike(&self.likeness(&checkpoint.job, checkpoint))
     }
 
     /// Returns `None` if the job with this name has no checkpoint.

@@ -283,5 +283,5 @@ pub(super) fn run_job(arguments: &Arguments) -> Result {
         eprintln!("warning: the job has not stopped within {STOP_TIMEOUT:?}, so its last rows may be missing");
         signal_hook::low_level::raise(SIGINT)
     })?;
-    arguments.run_job(&Script::read(&statements, &whole, Extensions::default())?.into()).map(drop)
+    arguments.run_job(&Script::read(&statements, &whole, Extensions::default())?).map(drop)
 }

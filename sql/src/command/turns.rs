@@ -2,9 +2,10 @@
 //!
 //! Several `SELECT`s need that, and so does one that reads the output of an `INSERT`. `table.dml-sync` only asks for it: statements
 //! that can't wait for each other share a job.
+//!
+//! Jobs in turn save no state. After an edit of the script, nothing would tell to which statement it belongs.
 
 use super::Arguments;
-use super::resumption::{self, Saving};
 use crate::parse::{Purpose, Statement};
 use crate::plan::Plan;
 use crate::problem::{PlanResult, Problem, refuse};
@@ -20,23 +21,12 @@ const MAX_JOBS: usize = 100;
 
 const READER: Reader<'_> = Reader::Terminal { has_checkpoints: false };
 
-/// One job of a script.
-pub(super) struct Turn {
-    pub script: Script,
-    /// Set if the script has several jobs, and checkpoints.
-    pub saving: Option<Saving>,
-}
-
-impl From<Script> for Turn {
-    fn from(script: Script) -> Self {
-        Turn { script, saving: None }
-    }
-}
+const NO_SAVED_STATE: &str = "queries that run in turn can't resume from checkpoints; run them one by one, or without a folder of checkpoints";
 
 /// A job before it runs.
-pub(super) struct Planned {
-    pub script: Script,
-    pub plan: Plan,
+struct Planned {
+    script: Script,
+    plan: Plan,
 }
 
 impl Planned {
@@ -81,161 +71,198 @@ impl Planned {
     }
 }
 
-/// The statements of a script, and the borders between its jobs.
+/// The reason for a new job, from the strongest to the weakest.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Cause {
+    /// The script can't run without it.
+    Need,
+    /// `table.dml-sync` asks for it, so its lack gets a warning.
+    Setting,
+    /// A view in a database, or a pattern of topics, may show the rows of an `INSERT` to a `SELECT` under any name.
+    Caution,
+}
+
+/// A place at which a new job should start.
+#[derive(Clone, Copy)]
+struct Cut {
+    border: Border,
+    cause: Cause,
+}
+
+/// The statements of a script, and the places between its jobs.
 struct Division<'a> {
     arguments: &'a Arguments,
     statements: &'a [Statement],
     text: &'a str,
-    /// The borders without which the script can't run.
-    needed: Vec<Border>,
-    /// The other borders that `table.dml-sync` asks for.
-    asked: Vec<Border>,
+    /// The script as one job, unless it needs several.
+    whole: Option<Script>,
+    /// They are in the order of the script, with at most one between two queries.
+    cuts: Vec<Cut>,
     warnings: Vec<String>,
 }
 
 impl Arguments {
     /// Returns the jobs of a script.
-    pub(super) fn jobs_of(&self, statements: &[Statement], text: &str) -> PlanResult<Vec<Turn>> {
-        let mut division = Division {
-            arguments: self,
-            statements,
-            text,
-            needed: Vec::new(),
-            asked: borders::of_sync(statements),
-            warnings: Vec::new(),
-        };
-
+    pub(super) fn jobs_of(&self, statements: &[Statement], text: &str) -> PlanResult<Vec<Script>> {
+        let mut division = Division::new(self, statements, text)?;
         let jobs = division.jobs();
         division.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+
+        if let Ok([whole]) = jobs.as_deref()
+            && whole.reads_after_insert(Table::is_namesake_of)
+            && let Some(select) = statements.iter().find(is_select)
+        {
+            let warning = "this SELECT runs in one job with an earlier INSERT into its table, so it may miss those rows; run it separately";
+            eprintln!("warning: {}", select.locate(Problem::new(warning)));
+        }
         jobs
     }
 }
 
-impl Division<'_> {
-    fn jobs(&mut self) -> PlanResult<Vec<Turn>> {
-        if !self.arguments.is_only_process() {
-            self.warn("several processes run only one job; start the statements one by one");
-            return Ok(vec![self.read(self.statements)?.into()]);
-        }
+fn is_select(statement: &&Statement) -> bool {
+    statement.purpose() == Purpose::Selects
+}
 
-        let is_select = |statement: &&Statement| statement.purpose() == Purpose::Selects;
-        let has_selects = self.statements.iter().filter(is_select).count() > 1;
-        let whole = (!has_selects).then(|| self.read(self.statements)).transpose()?;
-        let whole = whole.filter(|whole| !whole.reads_after_insert(Table::may_read_output_of));
+fn is_valid(script: &Script) -> bool {
+    script.plan(&READER, "", Edition::Present).is_ok()
+}
 
-        let around_selects = borders::around_selects(self.statements);
-        let mut wished = self.asked.clone();
-        match &whole {
-            None => self.needed = around_selects,
-            // A view in a database, or a pattern of topics, may show the rows under any name.
-            Some(whole) if whole.reads_after_insert(Table::is_in_system_of) => {
-                wished.extend(around_selects)
-            }
-            Some(_) => {}
-        }
-        wished.retain(|border| !self.is_needed(*border));
-        self.asked.retain(|border| wished.contains(border));
+/// Returns the cuts of `table.dml-sync`, and those around each `SELECT` if they have a cause.
+fn cuts_of(statements: &[Statement], of_selects: Option<Cause>) -> Vec<Cut> {
+    let with =
+        |borders: Vec<Border>, cause| borders.into_iter().map(move |border| Cut { border, cause });
+    let mut cuts: Vec<_> = with(borders::of_sync(statements), Cause::Setting).collect();
+    if let Some(cause) = of_selects {
+        cuts.extend(with(borders::around_selects(statements), cause));
+    }
 
-        let is_valid = |whole: &Script| whole.plan(&READER, "", Edition::Present).is_ok();
-        let divided = if wished.is_empty() {
-            Ok(None)
-        } else if self.arguments.job.plan == Some(PlanFormat::Json)
-            && whole.as_ref().is_some_and(is_valid)
-        {
-            self.warn("--plan=json shows one graph; --plan shows the jobs that would run in turn");
-            Ok(None)
+    let next_query =
+        |cut: &Cut| (cut.border..statements.len()).find(|at| statements[*at].purpose().runs());
+    cuts.sort_by_cached_key(|cut| (next_query(cut), cut.cause));
+    cuts.dedup_by_key(|cut| next_query(cut));
+    cuts
+}
+
+impl<'a> Division<'a> {
+    fn new(
+        arguments: &'a Arguments,
+        statements: &'a [Statement],
+        text: &'a str,
+    ) -> PlanResult<Self> {
+        let read = || Script::read(statements, text, Extensions::default());
+        let (whole, of_selects) = if !arguments.is_only_process() {
+            (Some(read()?), None)
+        } else if statements.iter().filter(is_select).count() > 1 {
+            (None, Some(Cause::Need))
         } else {
-            self.divide(wished)
+            let whole = read()?;
+            if whole.reads_after_insert(Table::must_wait_for) {
+                (None, Some(Cause::Need))
+            } else {
+                let should_wait = whole.reads_after_insert(Table::is_in_system_of);
+                (Some(whole), should_wait.then_some(Cause::Caution))
+            }
         };
 
-        match (divided, whole) {
-            (Ok(Some(jobs)), _) => Ok(jobs),
-            (Ok(None), Some(whole)) => Ok(vec![whole.into()]),
-            (Ok(None), None) => self.needed_jobs(),
+        let cuts = cuts_of(statements, of_selects);
+        Ok(Division { arguments, statements, text, whole, cuts, warnings: Vec::new() })
+    }
+
+    /// Returns as many jobs as the cuts allow. If those would fail, returns as few as the script needs.
+    fn jobs(&mut self) -> PlanResult<Vec<Script>> {
+        if self.cuts.iter().all(|cut| cut.cause == Cause::Need) {
+            return self.fewest_jobs();
+        }
+        if let Some(reason) = self.obstacle()? {
+            self.warn_of_all_cuts(&reason);
+            return self.fewest_jobs();
+        }
+
+        self.most_jobs().or_else(|problem| {
             // A script may rely on a SET after its query, which holds only within one job.
-            (Err(problem), whole) => {
-                let jobs = match whole {
-                    Some(whole) => is_valid(&whole).then(|| vec![whole.into()]),
-                    None => self.needed_jobs().ok(),
-                };
-                let jobs = jobs.ok_or(problem.clone())?;
-                self.warnings.clear();
-                self.warn(&format!("a separate job would fail: {problem}"));
-                Ok(jobs)
+            let jobs = self.fewest_jobs().ok().filter(|jobs| jobs.iter().all(is_valid));
+            if jobs.is_some() {
+                self.warn_of_all_cuts(&format!("a separate job would fail: {problem}"));
             }
-        }
+            jobs.ok_or(problem)
+        })
     }
 
-    /// Returns `true` if a needed border is between the same two queries.
-    fn is_needed(&self, border: Border) -> bool {
-        self.needed.iter().any(|needed| self.next_query(*needed) == self.next_query(border))
-    }
+    /// Returns the reason why the script can have no more jobs than it needs.
+    fn obstacle(&self) -> PlanResult<Option<String>> {
+        let arguments = self.arguments;
+        let has_folder = match &self.whole {
+            Some(whole) => {
+                arguments.has_checkpoint_folder(whole)? || arguments.has_savepoint_folder(whole)?
+            }
+            None => false,
+        };
+        let shows_one_graph = arguments.job.plan == Some(PlanFormat::Json);
 
-    fn next_query(&self, border: Border) -> Option<usize> {
-        (border..self.statements.len()).find(|index| self.statements[*index].purpose().runs())
-    }
-
-    /// Notes that none of the borders of `table.dml-sync` counts.
-    fn warn(&mut self, reason: &str) {
-        let first = self.asked.first();
-        self.warnings.extend(first.map(|at| borders::warning_at(self.statements, *at, reason)));
-    }
-
-    fn read(&self, statements: &[Statement]) -> PlanResult<Script> {
-        Script::read(statements, self.text, Extensions::default())
-    }
-
-    fn needed_jobs(&self) -> PlanResult<Vec<Turn>> {
-        let jobs = self.plan_jobs(&self.needed)?;
-        self.check(&jobs, &self.needed)?;
-        Ok(turns_of(jobs))
-    }
-
-    /// Returns the jobs with as many of the wished borders as possible; `None` if only the needed ones remain.
-    fn divide(&mut self, wished: Vec<Border>) -> PlanResult<Option<Vec<Turn>>> {
-        let mut all = [wished, self.needed.clone()].concat();
-        all.sort_unstable();
-        all.dedup_by_key(|border| self.next_query(*border));
-        if all.len() >= MAX_JOBS {
-            self.warn(&format!("a script has at most {MAX_JOBS} jobs; split it"));
+        let reason = if !arguments.is_only_process() {
+            "several processes run only one job; start the statements one by one"
+        } else if arguments.job_new_savepoint.is_some()
+            || arguments.job.checkpoints.restore.is_some()
+        {
+            "saved state belongs to one job; to keep their order, run the statements one by one"
+        } else if has_folder {
+            NO_SAVED_STATE
+        } else if shows_one_graph && self.whole.as_ref().is_some_and(is_valid) {
+            "--plan=json shows one graph; --plan shows the jobs that would run in turn"
+        } else if self.cuts.len() >= MAX_JOBS {
+            &format!("a script has at most {MAX_JOBS} jobs; split it")
+        } else {
             return Ok(None);
+        };
+        Ok(Some(reason.to_owned()))
+    }
+
+    /// Replaces the warnings of single cuts with one for all.
+    fn warn_of_all_cuts(&mut self, reason: &str) {
+        let first = self.cuts.iter().find(|cut| cut.cause == Cause::Setting);
+        let warning = first.map(|cut| borders::warning_at(self.statements, cut.border, reason));
+        self.warnings = warning.into_iter().collect();
+    }
+
+    fn fewest_jobs(&mut self) -> PlanResult<Vec<Script>> {
+        if let Some(whole) = self.whole.take() {
+            return Ok(vec![whole]);
         }
 
+        let needed = self.cuts.iter().filter(|cut| cut.cause == Cause::Need);
+        let borders: Vec<_> = needed.map(|cut| cut.border).collect();
+        self.checked(self.plan_jobs(&borders)?, &borders)
+    }
+
+    fn most_jobs(&mut self) -> PlanResult<Vec<Script>> {
+        let all: Vec<_> = self.cuts.iter().map(|cut| cut.border).collect();
         let mut jobs = self.plan_jobs(&all)?;
-        let borders = self.possible_borders(&jobs, &all);
-        if borders == self.needed {
-            return Ok(None);
-        }
-        if borders != all {
-            jobs = self.plan_jobs(&borders)?;
-        }
-        self.check(&jobs, &borders)?;
 
-        match resumption::of_turns(self.arguments, &jobs)? {
-            Ok(savings) => Ok(Some(resumption::apply(savings, turns_of(jobs)))),
-            Err(reason) => {
-                self.warnings.clear();
-                self.warn(reason);
-                Ok(None)
-            }
+        let possible = self.possible_borders(&jobs);
+        if possible.is_empty() {
+            return self.fewest_jobs();
         }
+        if possible != all {
+            jobs = self.plan_jobs(&possible)?;
+        }
+        self.checked(jobs, &possible)
     }
 
-    /// Leaves out the borders across which two jobs depend on each other, with one warning for each reason.
-    fn possible_borders(&mut self, jobs: &[Planned], all: &[Border]) -> Vec<Border> {
+    /// Leaves out the cuts across which two jobs depend on each other, with one warning for each reason.
+    fn possible_borders(&mut self, jobs: &[Planned]) -> Vec<Border> {
         let mut possible = Vec::new();
         let mut reasons = Vec::new();
-        for (index, border) in all.iter().enumerate() {
+        for (index, cut) in self.cuts.iter().enumerate() {
             let (before, after) = jobs.split_at(index + 1);
             let obstacle = |job: &Planned| before.iter().find_map(|one| job.obstacle_after(one));
 
-            match after.iter().find_map(obstacle).filter(|_| !self.needed.contains(border)) {
-                None => possible.push(*border),
-                Some(reason) if reasons.contains(&reason) || !self.asked.contains(border) => {}
-                Some(reason) => {
-                    self.warnings.push(borders::warning_at(self.statements, *border, &reason));
+            match (after.iter().find_map(obstacle), cut.cause) {
+                (None, _) | (_, Cause::Need) => possible.push(cut.border),
+                (Some(reason), Cause::Setting) if !reasons.contains(&reason) => {
+                    self.warnings.push(borders::warning_at(self.statements, cut.border, &reason));
                     reasons.push(reason);
                 }
+                _ => {}
             }
         }
         possible
@@ -249,7 +276,7 @@ impl Division<'_> {
         let mut jobs = Vec::new();
         let mut problems = Vec::new();
         for statements in borders::split_at(self.statements, borders) {
-            let script = self.read(&statements)?;
+            let script = Script::read(&statements, self.text, Extensions::default())?;
             let planned = script.plan(&READER, "", Edition::Present);
             match planned.and_then(|plan| plan.check_runs(false).map(|()| plan)) {
                 Ok(plan) => jobs.push(Planned { script, plan }),
@@ -259,8 +286,8 @@ impl Division<'_> {
         Problem::all(problems).map(|()| jobs)
     }
 
-    /// Refuses jobs that would end the script halfway.
-    fn check(&self, jobs: &[Planned], borders: &[Border]) -> PlanResult {
+    /// Returns the scripts of jobs, unless one of them would end the sequence halfway.
+    fn checked(&self, jobs: Vec<Planned>, borders: &[Border]) -> PlanResult<Vec<Script>> {
         let check = |index: usize| {
             let job = &jobs[index];
             if index < borders.len() && !job.plan.ends() {
@@ -268,10 +295,8 @@ impl Division<'_> {
                     "this query never ends, so the next one would never start; give a SELECT a LIMIT, or paste the script into the shell, `tidegate sql`"
                 );
             }
-            if !self.needed.is_empty() && self.arguments.checkpoint_folder(&job.script)?.is_some() {
-                refuse!(
-                    "queries that run in turn can't resume from checkpoints; run them one by one, or without a folder of checkpoints"
-                );
+            if self.arguments.has_checkpoint_folder(&job.script)? {
+                refuse!("{NO_SAVED_STATE}");
             }
             if let Some(table) = jobs[..index].iter().find_map(|one| job.shared_folder(one)) {
                 refuse!(
@@ -279,17 +304,14 @@ impl Division<'_> {
                     table.name
                 );
             }
-            Ok(())
+            self.arguments.check_runs_without_folder(&job.script, &job.plan)
         };
 
         let ends = borders.iter().copied().chain([self.statements.len()]);
         let problems = ends.enumerate().filter_map(|(index, end)| {
             check(index).err().map(|problem| self.statements[end - 1].locate(problem))
         });
-        Problem::all(problems.collect())
+        Problem::all(problems.collect())?;
+        Ok(jobs.into_iter().map(|job| job.script).collect())
     }
-}
-
-fn turns_of(jobs: Vec<Planned>) -> Vec<Turn> {
-    jobs.into_iter().map(|job| job.script.into()).collect()
 }

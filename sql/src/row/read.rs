@@ -170,7 +170,7 @@ fn warn_of_new_field(layout: &Layout, name: &str) {
     if layout.rules.typing == Typing::InferredAndWhole {
         layout.warning.call_once(|| {
             tracing::warn!(
-                "the field '{:.80}' is left out, because the first 5,000 rows lack it; declare the columns with CREATE TABLE",
+                "the field '{:.80}' is left out, because the rows that were sampled lack it; declare the columns with CREATE TABLE",
                 text::printable(name)
             );
         });

@@ -2,7 +2,7 @@
 
 use super::Script;
 use crate::parse::{Purpose, Query, QueryColumns, Statement};
-use crate::problem::{PlanResult, Problem};
+use crate::problem::PlanResult;
 use arrow::datatypes::{FieldRef, Fields};
 use serde_arrow::schema::SerdeArrowSchema;
 use std::collections::BTreeSet;
@@ -37,24 +37,11 @@ impl Script {
         query: Box<Query>,
         statement: &Statement,
     ) -> PlanResult {
-        let mut changed = String::new();
-        if !self.unused_names.contains(&name[name.len() - 1]) {
-            let Err(problem) = self.catalog.add_view(name, columns, query, statement) else {
-                return Ok(());
-            };
-            changed = self.changed_input(&problem, statement);
+        if self.unused_names.contains(&name[name.len() - 1]) {
+            return self.catalog.add_outdated_view(name, None, statement);
         }
-        self.catalog.add_outdated_view(name, changed, statement)
-    }
-
-    /// Returns the file or view because of which a statement fails now.
-    fn changed_input(&self, problem: &Problem, statement: &Statement) -> String {
-        let is_known = |name: &str| self.catalog.has(&[name.to_owned()]);
-        let is_input = |word: &&str| is_known(word) || statement.texts().any(|text| text == *word);
-
-        let named = problem.word.as_deref().filter(is_input);
-        let mut inputs = statement.texts().chain(statement.words()).filter(|name| is_known(name));
-        named.or(inputs.next()).or(problem.word.as_deref()).unwrap_or("a file").to_owned()
+        let added = self.catalog.add_view(name, columns, query, statement);
+        added.or_else(|problem| self.catalog.add_outdated_view(name, Some(&problem), statement))
     }
 
     /// Returns the columns of a table that an earlier job has filled from a query.

@@ -86,9 +86,7 @@ impl Script {
         let (columns, table) = match &self.catalog.entry(path)?.named {
             Named::Table(table, _) => (table.schema.fields().clone(), Some(table)),
             Named::View(view) => (self.columns_of(&view.plan)?, None),
-            Named::OutdatedView(changed) => {
-                return Err(crate::catalog::outdated(&path.join("."), changed));
-            }
+            Named::OutdatedView(reason) => return Err(reason.problem_of(&path.join("."))),
         };
         let rows = columns.iter().map(|column| {
             let notes = table.map(|table| notes_on(table, column)).unwrap_or_default();

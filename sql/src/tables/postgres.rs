@@ -15,8 +15,9 @@ use crate::problem::{PlanResult, refuse};
 use crate::row::layout::{KeyRow, Layout, Notation, Rules, TableRow};
 use arrow::datatypes::{DataType, Fields};
 use lookup::InDatabase;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use scan::Scan;
+use std::borrow::Cow;
 use std::sync::Arc;
 use tidegate::prelude::*;
 use tidegate::stream::SinkHandle;
@@ -155,6 +156,20 @@ impl Postgres {
             outage_timeout: declared.outage_timeout()?,
             lookups: LookupSettings::new(),
         })
+    }
+
+    /// Returns `true` if both may name one table. Their hosts tell nothing, because a server can have many names.
+    pub fn may_be(&self, other: &Postgres) -> bool {
+        let [own, others] = [self, other].map(|one| one.table.trim_start_matches("public."));
+        own == others
+            && self.database().zip(other.database()).is_none_or(|(own, other)| own == other)
+    }
+
+    /// Returns the name of its database, if the path of its URL has that.
+    fn database(&self) -> Option<Cow<'_, str>> {
+        let (_, place) = self.url.split('?').next()?.split_once("://")?;
+        let (_, name) = place.rsplit_once('/')?;
+        (!name.is_empty()).then(|| percent_decode_str(name).decode_utf8_lossy())
     }
 
     /// Returns the query for some columns of the rows in its range. Each row is one JSON text.

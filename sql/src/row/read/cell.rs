@@ -16,7 +16,7 @@ use tidegate_connectors::late_type::{FRACTION_NAME, STRUCT_NAME, TIME_NAME};
 use tidegate_connectors::narrow;
 
 const INFERENCE_ADVICE: &str =
-    "; the type comes from the first 5,000 rows, so declare the columns with CREATE TABLE";
+    "; the type comes from a sample of the first rows, so declare the columns with CREATE TABLE";
 
 const SAMPLE_ADVICE: &str = "; without CREATE TABLE, the type comes from at most 100 files";
 const DECIMAL_ADVICE: &str = "; without schemas, Debezium needs decimal.handling.mode=string";
