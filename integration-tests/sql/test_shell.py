@@ -134,8 +134,10 @@ class Shell(InShell):
         self.start()
         self.enter(f"CREATE VIEW v AS SELECT b FROM '{file}'; CREATE VIEW w AS SELECT b * 111 AS c FROM v;")
 
-        for cause, spoil in {"unknown column 'b'": lambda: file.write_text("a\n1\n"), f"can't read {file}": file.unlink}.items():
-            spoil()
+        for cause, content in {"unknown column 'b'": "a\n1\n", f"can't read {file}": None}.items():
+            file.unlink()
+            if content:
+                file.write_text(content)
             self.assertIn("42\r", self.enter("SELECT 40 + 2;"))
             for statement, view in {"SELECT * FROM v": "v", "SELECT * FROM w": "w", "DESCRIBE w": "w"}.items():
                 self.type(f"{statement};\r", f"the view '{view}' as it was created: {cause}", "restore its input", "sql> ")

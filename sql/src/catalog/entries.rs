@@ -27,11 +27,11 @@ pub enum Named {
 /// The reason why the queries of a view fail.
 #[derive(Clone)]
 pub enum Outdated {
-    /// It reads this name, which has been dropped or altered since.
+    /// The name that it reads, and that has been dropped or altered since.
     Name(String),
-    /// An earlier job has created it, and its query now fails with this message.
+    /// The message with which its query fails now, although an earlier job could plan it.
     Input(String),
-    /// An earlier job has created it, and no statement of this one uses it, so it has no plan.
+    /// The view of an earlier job needs no plan if no statement of this one uses it.
     Unused,
 }
 

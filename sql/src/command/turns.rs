@@ -96,7 +96,7 @@ struct Division<'a> {
     text: &'a str,
     /// The script as one job, unless it needs several.
     whole: Option<Script>,
-    /// They are in the order of the script, with at most one between two queries.
+    /// The cuts in the order of the script, with at most one between two queries.
     cuts: Vec<Cut>,
     warnings: Vec<String>,
 }
