@@ -32,8 +32,12 @@ pub fn register(functions: &mut Functions) {
 
     functions.add("to_timestamp(text, text?)", |arguments| {
         let has_pattern = arguments.len() > 1;
-        read(arguments, TIMESTAMP, DateTimeFormatter, move |parsed, _| {
-            Ok(to_timestamp(parsed, has_pattern))
+        read(arguments, TIMESTAMP, DateTimeFormatter, move |(local, offset), _| {
+            Ok(match offset.unwrap_or(0) {
+                // A pattern asks for the time that the text shows, and the offset would move it.
+                offset if has_pattern && offset != 0 => Value::Null,
+                offset => time::value_at(local - offset, &TIMESTAMP),
+            })
         })
     });
     functions.add("to_date(text, text?)", |arguments| {
@@ -117,19 +121,27 @@ fn read(
         let text = values[0].text();
         let parsed = match dialect {
             _ if !has_pattern => parse_usual(text).or_else(|| reader.read(text)),
-            // As in Flink, the usual form is read even if the pattern is another. Its offset would count unlike that of other rows.
-            DateTimeFormatter => reader
-                .read(text)
-                .or_else(|| parse_usual(text).filter(|(_, offset)| offset.is_none())),
+            DateTimeFormatter => parse_whole(&reader, text),
             SimpleDateFormat => reader.read(text),
         };
         parsed.map_or(Ok(Value::Null), |parsed| convert(parsed, values))
     })
 }
 
-/// Drops the offset that a pattern reads, as Flink does. Without a pattern, the offset counts as in a cast.
-fn to_timestamp((local, offset): Parsed, has_pattern: bool) -> Value {
-    time::value_at(local - offset.filter(|_| !has_pattern).unwrap_or(0), &TIMESTAMP)
+/// Drops the offset that a pattern reads, and reads the usual form even if the pattern is another, as Flink does.
+fn parse_whole(reader: &Reader, text: &str) -> Option<Parsed> {
+    if let Some((local, _)) = reader.read(text) {
+        return Some((local, None));
+    }
+
+    let (local, offset) = parse_usual(text)?;
+    match time::without_offset(text) {
+        // The rows that fit lose such an offset, so it must not count in this one.
+        Some(start) if reader.has_place_for(&text[start.len()..]) => {
+            (offset == Some(0)).then_some((local, None))
+        }
+        _ => Some((local, offset)),
+    }
 }
 
 fn to_seconds(arguments: Vec<Typed>, zone: LocalZone) -> PlanResult<Typed> {
@@ -158,9 +170,14 @@ fn to_instant(arguments: &[Typed], zone: LocalZone) -> PlanResult<Typed> {
         converted("text, text?, text?")?,
         zones::with(&TIMESTAMP, zone),
         DateTimeFormatter,
-        move |parsed, values| {
+        move |(local, offset), values| {
             let zone = zone_of_text.map(|zone| zone.find(&values[2])).transpose()?;
-            Ok(zones::to_instant(&to_timestamp(parsed, values.len() > 1), zone))
+            let time = time::value_at(local - offset.unwrap_or(0), &TIMESTAMP);
+            let instant = zones::to_instant(&time, zone);
+
+            // An offset has made the time one of UTC, which no zone may move again.
+            let is_moved_twice = offset.is_some() && instant.micros() != time.micros();
+            Ok(if is_moved_twice { Value::Null } else { instant })
         },
     )
 }

@@ -69,12 +69,11 @@ impl Pattern {
                     open_brackets += count;
                     (Part::OptionalStart, count)
                 }
-                (']', count) if has_brackets && count <= open_brackets => {
-                    open_brackets -= count;
-                    (Part::OptionalEnd, count)
-                }
-                (']', _) if has_brackets => {
-                    refuse!(near: text, "the pattern of a time has a ']' without a '['; for a plain bracket, write '']''")
+                (']', count) if open_brackets > 0 => {
+                    let closed = count.min(open_brackets);
+                    open_brackets -= closed;
+                    parts.extend(std::iter::repeat_n(Part::OptionalEnd, closed));
+                    (Part::Plain(']'), count - closed)
                 }
                 (character, count) if !character.is_ascii_alphabetic() => {
                     (Part::Plain(character), count)
@@ -88,7 +87,15 @@ impl Pattern {
             };
             parts.extend(std::iter::repeat_n(part, count));
         }
-        Ok(Pattern { parts, dialect })
+
+        let pattern = Pattern { parts, dialect };
+        if pattern.parts.contains(&Part::Field('D', 2))
+            && pattern.has_any("M")
+            && !pattern.has_any("d")
+        {
+            refuse!(near: text, "'DD' is the day of the year; write 'dd' for the day of the month");
+        }
+        Ok(pattern)
     }
 
     pub fn has_any(&self, letters: &str) -> bool {

@@ -64,12 +64,24 @@ impl Reader {
     }
 
     pub fn read(&self, text: &str) -> Option<Parsed> {
+        // Logs put their times in brackets, and people copy those into the pattern.
+        self.read_with(text, false)
+            .or_else(|| text.contains('[').then(|| self.read_with(text, true))?)
+    }
+
+    fn read_with(&self, text: &str, has_plain_brackets: bool) -> Option<Parsed> {
         let mut progress = Progress { rest: text, ..Progress::default() };
         let mut before_brackets = Vec::new();
         let mut index = 0;
 
         while let Some((part, _)) = self.parts.get(index) {
             match part {
+                Part::OptionalStart if has_plain_brackets => {
+                    progress.rest = progress.rest.strip_prefix('[')?
+                }
+                Part::OptionalEnd if has_plain_brackets => {
+                    progress.rest = progress.rest.strip_prefix(']')?
+                }
                 Part::OptionalStart => before_brackets.push(progress),
                 Part::OptionalEnd => _ = before_brackets.pop(),
                 _ if self.take(index, &mut progress).is_some() => {}
@@ -87,7 +99,19 @@ impl Reader {
             Dialect::DateTimeFormatter => rest.is_empty(),
             Dialect::SimpleDateFormat => !(read.ends_with(is_digit) && rest.starts_with(is_digit)),
         };
-        Some((progress.local().filter(|_| is_complete)?, progress.offset))
+        Some((progress.local(self.dialect).filter(|_| is_complete)?, progress.offset))
+    }
+
+    /// Returns `true` if a part of the pattern reads this text of an offset.
+    pub fn has_place_for(&self, offset: &str) -> bool {
+        self.parts.iter().any(|(part, _)| match *part {
+            Part::Plain('Z') => offset == "Z",
+            Part::Field(letter @ ('X' | 'x' | 'Z'), width) => {
+                let mut rest = offset;
+                take_exact_offset(&mut rest, letter, width).is_some() && rest.is_empty()
+            }
+            _ => false,
+        })
     }
 
     /// Returns the place of the bracket that closes the optional parts around one.
@@ -104,12 +128,10 @@ impl Reader {
     fn take(&self, index: usize, progress: &mut Progress<'_>) -> Option<()> {
         let rest = &mut progress.rest;
         let (field, value) = match self.parts[index].0 {
-            // Logs pad their numbers with spaces, so one stands for any number of them.
-            Part::Plain(' ') => {
-                let is_repeated = index > 0 && self.parts[index - 1].0 == Part::Plain(' ');
-                let has_space = is_repeated || rest.is_empty() || rest.starts_with([' ', '\t']);
+            // Logs pad their numbers with spaces, and people write `1:20PM`, so one stands for any number of them.
+            Part::Plain(space) if space.is_ascii_whitespace() => {
                 *rest = rest.trim_ascii_start();
-                return has_space.then_some(());
+                return Some(());
             }
             Part::Plain(character) => {
                 return rest.strip_prefix(character).map(|after| *rest = after);
@@ -118,7 +140,11 @@ impl Reader {
             Part::Field('E', _) => (&mut progress.weekday, take_name(rest, &WEEKDAYS)?),
             Part::Field('a', _) => (&mut progress.half, take_name(rest, &HALVES)?),
             Part::Field(letter @ ('X' | 'x' | 'Z'), width) => {
-                (&mut progress.offset, take_offset(rest, letter, width)?)
+                let offset = match self.dialect {
+                    Dialect::DateTimeFormatter => take_exact_offset(rest, letter, width),
+                    Dialect::SimpleDateFormat => take_offset(rest),
+                };
+                (&mut progress.offset, offset?)
             }
             Part::Field(letter, width) => {
                 let digits = self.take_digits(index, letter, width, rest)?;
@@ -126,7 +152,7 @@ impl Reader {
                 let first = self.first_short_year;
                 match letter {
                     'y' | 'u'
-                        if digits.len() == 2
+                        if digits.len() <= 2
                             && (width == 2 || self.dialect == Dialect::SimpleDateFormat) =>
                     {
                         (&mut progress.year, first + (number - first).rem_euclid(100))
@@ -159,22 +185,26 @@ impl Reader {
     ) -> Option<&'a str> {
         let touches_number = self.parts[index].1;
         let is_year = matches!(letter, 'y' | 'u');
+        let following = self.parts[index + 1..].iter().map_while(|(part, _)| part.digits());
+        let following: usize = following.take(8).sum();
+        // `20245` is clear for `yyyyMM`, but `2024115` is not for `yyyyMMdd`.
+        let follows_year = matches!(self.parts[..index], [.., (Part::Field('y' | 'u', 4), _)]);
+        let may_be_short = following == 0 && (follows_year || matches!(letter, 'H' | 'S'));
+        let is_fixed = touches_number && width > 1 && !may_be_short;
+
         let most = match letter {
-            _ if touches_number && width > 1 => width,
+            _ if is_fixed => width,
             _ if is_year && width == 2 && self.dialect == Dialect::DateTimeFormatter => 2,
             _ if is_year => 4,
             'S' => 9,
             'D' => 3,
             _ => 2,
         };
-        let least = if touches_number || is_year { width } else { 1 };
+        let least = if is_fixed || is_year && width > 2 { width } else { 1 };
 
-        if !touches_number || index == 0 {
-            *rest = rest.trim_ascii_start();
-        }
+        *rest = rest.trim_ascii_start();
         // In `Hmm`, the minutes get their two digits first.
-        let following = self.parts[index + 1..].iter().map_while(|(part, _)| part.digits());
-        let reserved: usize = following.take(8).sum();
+        let reserved = if is_fixed { 0 } else { following };
         let found = rest.bytes().take(most + reserved).take_while(u8::is_ascii_digit).count();
 
         let (digits, after) = rest.split_at(found.saturating_sub(reserved));
@@ -185,15 +215,26 @@ impl Reader {
 
 impl Progress<'_> {
     /// Takes the parts that the pattern lacks from 1970-01-01 00:00:00.
-    fn local(&self) -> Option<i64> {
+    fn local(&self, dialect: Dialect) -> Option<i64> {
         let [month, day] = [self.month, self.day].map(|part| part.unwrap_or(1) as i8);
         let mut date = Date::new(self.year.unwrap_or(1970) as i16, month, day).ok()?;
         if let Some(day) = self.day_of_year {
             let counted = date.with().day_of_year(day as i16).build().ok()?;
-            date = Some(counted).filter(|counted| self.day.is_none() || *counted == date)?;
+            let agrees = (self.month.is_none() || counted.month() == month)
+                && (self.day.is_none() || counted.day() == date.day());
+            date = agrees.then_some(counted)?;
         }
         let weekday = i64::from(date.weekday().to_monday_zero_offset());
-        if self.year.is_some() && self.weekday.is_some_and(|named| named != weekday) {
+        let checks_weekday = dialect == Dialect::DateTimeFormatter && self.year.is_some();
+        if checks_weekday && self.weekday.is_some_and(|named| named != weekday) {
+            return None;
+        }
+
+        // A unit without the next larger one comes from a slip such as `yyyy-mm-dd` or `HH:mm:SS`.
+        let units = [self.hour, self.minute, self.second, self.micros];
+        let lacks_month =
+            self.year.and(self.day).is_some() && self.month.or(self.day_of_year).is_none();
+        if lacks_month || !units.iter().is_sorted_by_key(Option::is_none) {
             return None;
         }
 
@@ -202,15 +243,15 @@ impl Progress<'_> {
             (_, Some(0)) => return None,
             (hour, _) => hour,
         };
-        let [minute @ ..60, second @ ..60] =
+        let [minute @ ..60, second @ ..=60] =
             [self.minute, self.second].map(Option::unwrap_or_default)
         else {
             return None;
         };
 
-        // The time 24:00 is the start of the next day.
+        // The time 24:00 is the start of the next day, and a leap second repeats the one before it.
         let of_day =
-            (3600 * hour + 60 * minute + second) * SECOND_MICROS + self.micros.unwrap_or(0);
+            (3600 * hour + 60 * minute + second.min(59)) * SECOND_MICROS + self.micros.unwrap_or(0);
         time::checked(to_micros(date.into()) + of_day).ok().filter(|_| of_day <= time::DAY_MICROS)
     }
 }
@@ -227,7 +268,27 @@ fn take_name(rest: &mut &str, names: &[&str]) -> Option<i64> {
     })
 }
 
-fn take_offset(rest: &mut &str, letter: char, width: usize) -> Option<i64> {
+/// Takes an offset in any form, such as `Z`, `GMT`, `+02`, `+0200` or `GMT+02:00`.
+fn take_offset(rest: &mut &str) -> Option<i64> {
+    if take_name(rest, &["Z", "GMT", "UTC"]).is_some() && !rest.starts_with(['+', '-']) {
+        return (!rest.starts_with(char::is_alphabetic)).then_some(0);
+    }
+
+    let sign = if rest.starts_with('-') { -1 } else { 1 };
+    *rest = rest.strip_prefix(['+', '-'])?;
+    let hours = take_pair(rest).filter(|hours| *hours < 24)?;
+    let minutes = match rest.strip_prefix(':') {
+        Some(after) => {
+            *rest = after;
+            take_pair(rest)?
+        }
+        None => take_pair(rest).unwrap_or(0),
+    };
+    (minutes < 60).then_some(sign * (3600 * hours + 60 * minutes) * SECOND_MICROS)
+}
+
+/// Takes an offset only in the form that its letters print.
+fn take_exact_offset(rest: &mut &str, letter: char, width: usize) -> Option<i64> {
     if letter == 'X'
         && let Some(after) = rest.strip_prefix('Z')
     {
@@ -235,18 +296,14 @@ fn take_offset(rest: &mut &str, letter: char, width: usize) -> Option<i64> {
         return Some(0);
     }
 
-    let sign = if rest.starts_with('-') { -1 } else { 1 };
-    *rest = rest.strip_prefix(['+', '-'])?;
-    let hours = take_pair(rest).filter(|hours| *hours < 24)?;
-    if letter != 'Z' && width == 3 {
-        *rest = rest.strip_prefix(':')?;
-    }
-    let may_lack_minutes = letter != 'Z' && width == 1;
-    let minutes = take_pair(rest).or(may_lack_minutes.then_some(0))?;
-
-    // Otherwise `X` would read +05:30 as +05.
-    let is_cut = may_lack_minutes && rest.starts_with(':');
-    (minutes < 60 && !is_cut).then_some(sign * (3600 * hours + 60 * minutes) * SECOND_MICROS)
+    let before = *rest;
+    let offset = take_offset(rest).filter(|_| before.starts_with(['+', '-']))?;
+    let forms: &[&str] = match (letter, width) {
+        ('Z', _) | (_, 2) => &["+0200"],
+        (_, 1) => &["+02", "+0200"],
+        _ => &["+02:00"],
+    };
+    forms.iter().any(|form| form.len() == before.len() - rest.len()).then_some(offset)
 }
 
 fn take_pair(rest: &mut &str) -> Option<i64> {
