@@ -144,12 +144,28 @@ class Formats(unittest.TestCase):
             return f"CREATE TABLE t (a ARRAY<STRING>) {files(saved(text, 'a.csv'), 'csv', more)} SELECT CARDINALITY(a), a[1] FROM t"
 
         self.assertEqual(answer(read('"[a;b, c]"\na;b;;c\nNULL\n')), counted([[2, "a;b"], [4, "a"], [None, None]]))
-        self.assertIn("'[a;b' is not a valid ARRAY<STRING>", attempt(read("[a;b\n")).stderr)
+        for damaged in ("[a;b", "a, b]", "a;b]"):
+            self.assertIn(f"'{damaged}' is not a valid ARRAY<STRING>", attempt(read(f'"{damaged}"\n')).stderr)
+        self.assertIn("set 'csv.array-element-delimiter' = ';'", attempt(read("x;y[1]\n")).stderr)
+        self.assertEqual(answer(read('"a, b]"\nx;y (z)\n', ", 'csv.ignore-parse-errors' = 'true'")), counted([[None, None], [2, "x"]]))
 
         bars = ", 'csv.array-element-delimiter' = '|'"
         self.assertEqual(answer(read("[a;b|c]\n", bars)), counted([[2, "[a;b"]]))
         refused = attempt(f"CREATE TABLE t (a ARRAY<STRING>) {files(folder(), 'csv', bars)} INSERT INTO t SELECT ARRAY['a|b']")
         self.assertIn("the item 'a|b' contains '|'", refused.stderr)
+
+    def test_items_in_csv_are_no_header(self) -> None:
+        for delimiter in ";|,":
+            for more in ("", ", 'csv.header' = 'true'"):
+                options = f", 'csv.array-element-delimiter' = '{delimiter}'{more}"
+                created = f"CREATE TABLE t (a ARRAY<STRING>) {files(folder(), 'csv', options)}"
+                ours(f"{created} INSERT INTO t VALUES (ARRAY['a', 'b']), (ARRAY['c', 'd'])")
+                self.assertEqual(answer(f"{created} SELECT a[1], a[2] FROM t"), counted([["a", "b"], ["c", "d"]]), options)
+
+    def test_the_delimiter_of_items_is_never_ambiguous(self) -> None:
+        for options, words in {"'||'": "one character", "'/', 'csv.null-literal' = 'n/a'": "the item 'n/a' contains '/'"}.items():
+            place = files(folder(), "csv", f", 'csv.array-element-delimiter' = {options}")
+            self.assertIn(words, attempt(f"CREATE TABLE t (a ARRAY<STRING>) {place} INSERT INTO t SELECT ARRAY['a|', NULL]").stderr)
 
 
 if __name__ == "__main__":

@@ -46,15 +46,18 @@ pub fn join(
     delimiter: &str,
     null: &str,
 ) -> ValueResult<String> {
-    let show = |(index, item): (usize, &Value)| match type_of_item(data_type, index) {
-        Some(item_type) if !item.is_null() => match text::show(item, item_type, Style::Output) {
-            shown if shown.contains(delimiter) => Err(format!(
+    let show = |(index, item): (usize, &Value)| {
+        let shown = match type_of_item(data_type, index) {
+            Some(item_type) if !item.is_null() => text::show(item, item_type, Style::Output),
+            _ => null.to_owned(),
+        };
+        if shown.contains(delimiter) {
+            return Err(format!(
                 "the item '{:.60}' contains '{delimiter}', and would be read as two; choose another 'csv.array-element-delimiter'",
                 text::printable(&shown)
-            )),
-            shown => Ok(shown),
-        },
-        _ => Ok(null.to_owned()),
+            ));
+        }
+        Ok(shown)
     };
     Ok(items.iter().enumerate().map(show).collect::<ValueResult<Vec<_>>>()?.join(delimiter))
 }
@@ -67,6 +70,13 @@ pub fn split(field: &str, data_type: &DataType, delimiter: &str, null: &str) -> 
     };
     let items: Vec<_> = field.split(delimiter).enumerate().map(parse).collect::<Option<_>>()?;
     has_all_fields(&items, data_type).then(|| Value::list(items))
+}
+
+/// Returns `true` if a field looks like our own form, even if one of its ends is lost.
+pub fn has_bracket(field: &str, data_type: &DataType) -> bool {
+    let [_, close] = brackets(data_type);
+    let field = field.trim_ascii();
+    field.starts_with(['[', '(', '{']) || field.ends_with(close)
 }
 
 fn has_all_fields(items: &[Value], data_type: &DataType) -> bool {

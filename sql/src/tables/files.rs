@@ -224,7 +224,11 @@ impl Files {
         layout: &Layout,
     ) -> PlanResult<FileSource<files::Csv<TableRow>>> {
         let Files { path, format, .. } = self;
-        if format.has_header.is_none() {
+        // Items such as `a;b` could pass for a header and its delimiter, so neither is guessed.
+        let has_bare_items = format.rules.item_delimiter.is_some();
+        let has_header = format.has_header.or(has_bare_items.then_some(false));
+        let delimiter = format.delimiter.or(has_bare_items.then_some(b','));
+        if has_header.is_none() {
             inference::check_header(
                 path,
                 self.skipped.clone(),
@@ -238,11 +242,11 @@ impl Files {
 
         let csv = format.csv_dialect()?.unwrap_or_default().may_omit_names();
         let source = FileSource::with_format(csv, path).skip_lines(self.skipped_lines);
-        let source = match format.has_header {
+        let source = match has_header {
             Some(has_header) => source.header(has_header),
             None => source.header_if_named(layout.names),
         };
-        Ok(format.delimiter.into_iter().fold(source, FileSource::delimiter))
+        Ok(delimiter.into_iter().fold(source, FileSource::delimiter))
     }
 
     /// Applies the options that all sources of text have.

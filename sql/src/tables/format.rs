@@ -139,11 +139,9 @@ impl Format {
         format.has_header = options.read(&own("header"), Setting::flag)?;
         format.delimiter = options.read(&own("field-delimiter"), delimiter)?;
         format.rules.null_text = options.text(&own("null-literal"));
+        // With a longer one such as `||`, the end of an item could pass for its start.
         format.rules.item_delimiter =
-            options.read(&own(ITEM_DELIMITER), |option| match &*option.value {
-                "" => Err(option.invalid("a text such as ';'")),
-                text => Ok(text.to_owned()),
-            })?;
+            options.read(&own(ITEM_DELIMITER), character)?.map(String::from);
         format.rules.ignores_errors =
             options.read(&own("ignore-parse-errors"), Setting::flag)?.unwrap_or(false);
 
@@ -202,8 +200,6 @@ impl Format {
 
     /// Returns the way in which CSV writes numbers.
     fn numbers(&self) -> PlanResult<Numbers> {
-        let character =
-            |option: &Setting| option.value.parse().map_err(|_| option.invalid("one character"));
         let numbers = Numbers {
             has_decimal_comma: self.read(DECIMAL_COMMA, Setting::flag)?.unwrap_or(false),
             thousands_separator: self.read(THOUSANDS, character)?,
@@ -264,6 +260,10 @@ impl Format {
         }
         Ok(registry)
     }
+}
+
+fn character(option: &Setting) -> PlanResult<char> {
+    option.value.parse().map_err(|_| option.invalid("one character"))
 }
 
 fn delimiter(option: &Setting) -> PlanResult<u8> {

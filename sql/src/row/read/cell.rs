@@ -20,6 +20,7 @@ const INFERENCE_ADVICE: &str =
 
 const SAMPLE_ADVICE: &str = "; without CREATE TABLE, the type comes from at most 100 files";
 const DECIMAL_ADVICE: &str = "; without schemas, Debezium needs decimal.handling.mode=string";
+const BARE_ADVICE: &str = "; if ';' separates its items, set 'csv.array-element-delimiter' = ';'";
 
 /// Reads the value of one column.
 #[derive(Clone, Copy)]
@@ -146,19 +147,30 @@ impl Cell<'_> {
                 let is_replacement = !advice.is_empty() && !self.rules.numbers.is_plain();
                 Err(reason + &advice + if is_replacement { " instead" } else { "" })
             }
+            Err(reason)
+                if self.may_be_bare()
+                    && self.item_delimiter(field).is_none()
+                    && field.contains(';') =>
+            {
+                Err(reason + BARE_ADVICE)
+            }
             parsed => parsed,
         }
+    }
+
+    /// Returns `true` if the column's type has a form in Flink's CSV, which lacks brackets.
+    fn may_be_bare(self) -> bool {
+        self.column.data_type.is_nested() && !maps::is_map(&self.column.data_type)
     }
 
     /// Returns the text between the items of a field in Flink's form. Without the option, only brackets tell the forms apart.
     fn item_delimiter(&self, field: &str) -> Option<&str> {
         let data_type = &self.column.data_type;
-        if !data_type.is_nested() || maps::is_map(data_type) {
+        if !self.may_be_bare() {
             return None;
         }
 
-        let is_bare =
-            !field.trim_ascii_start().starts_with(['[', '(', '{']) && !is_null_word(field);
+        let is_bare = !nested::has_bracket(field, data_type) && !is_null_word(field);
         self.rules.item_delimiter.as_deref().or(is_bare.then_some(";"))
     }
 
