@@ -251,6 +251,7 @@ class Spoiled(unittest.TestCase):
         upgrade = {"id": new_id(), "job": "o", "options": {"trial": False}}
         effect = {"attempts": 1, "o RUNNING x1 1": -1, "o RUNNING x1 2": 1}
         self.try_all(Request("sql", fields=sql("upgrade", 2, **upgrade)), effect, sql("upgrade", 3, **upgrade))
+        self.try_all(Request("sql/preview", fields={"body": {"script": "SELECT 1"}}), {})
 
     def try_cluster(self) -> None:
         token = {"name": "ann", "role": "read"}
