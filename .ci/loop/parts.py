@@ -89,7 +89,8 @@ QUICK = [
 ]
 
 CHECKS = [
-    Part("test-sql", Stage.CHECKS, 900, servers=["kafka", "postgres"], builds=[SQL_PROGRAMS], paths=SQL),
+    Part("test-sql", Stage.CHECKS, 660, servers=["kafka", "postgres"], builds=[SQL_PROGRAMS], paths=SQL),
+    Part("test-sql-scripts", Stage.CHECKS, 260, servers=["kafka", "postgres"], builds=[SQL_PROGRAMS], paths=SQL),
     Part(
         "released-sql",
         Stage.CHECKS,

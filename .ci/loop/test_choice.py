@@ -131,4 +131,4 @@ class RealSteps(unittest.TestCase):
         ]:
             for commit in COMMITS[:20]:
                 order = names(by_urgency(SLOW, [Changes([path])], commit))
-                self.assertIn(step, order[len(REQUIRED) :][:2])
+                self.assertIn(step, order[len(REQUIRED) :][:3])

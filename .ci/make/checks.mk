@@ -65,6 +65,9 @@ RELEASED_PYTHON = "$$(.ci/tool python released-tests duckdb 'confluent-kafka~=2.
 OUTSIDE = '$(or $($1),$(error name a copy of $2 outside this checkout: $1=path))'
 SQL_CORPORA = $(call OUTSIDE,CORPORA,the repositories in integration-tests/sql/corpora.py)
 TPCH = "$$(.ci/tool python tpch duckdb 'tpchgen-cli~=2.0')/python" -B integration-tests/sql/tpch.py $(SQL_CORPORA)
+SQL_UNITTEST = $(SQL_TESTS) PYTHONPATH=$(CURDIR)/integration-tests/sql .ci/with-servers $(SQL_PYTHON) -m unittest -v
+# As one step, all tests of SQL would not fit into the time that CI has on slow cores.
+SQL_SCRIPT_TESTS := test_chaos test_chaos_scripts test_long_values test_scripts test_shell test_subqueries test_times test_turns
 
 sql-programs: setup-test
 	cargo build $(ALL) --exclude engine-docs --bins --example long_haul --example own_functions --example nexmark --example bottlenecks --example key_sizes --example large_key --example recipes --example auctions
@@ -72,7 +75,10 @@ sql-programs: setup-test
 
 test-sql: setup sql-programs ## Test SQL against DuckDB and Flink's recorded results, with kills, edits and real servers, and test the REST API
 	cargo test $(SQL_UNITS) --quiet
-	@$(SQL_TESTS) .ci/with-servers $(SQL_PYTHON) -m unittest discover -v -s integration-tests/sql
+	@$(SQL_UNITTEST) $(filter-out $(SQL_SCRIPT_TESTS),$(basename $(notdir $(sort $(wildcard integration-tests/sql/test_*.py)))))
+
+test-sql-scripts: setup sql-programs ## Test random queries and scripts, subqueries, the order of statements, and the shell
+	@$(SQL_UNITTEST) $(SQL_SCRIPT_TESTS)
 
 released-sql: setup sql-programs ## Run the released version's tests of SQL and its routes against today's programs
 	@$(SQL_TESTS) .ci/with-servers $(RELEASED_PYTHON) .ci/promise.py sql "$$(.ci/released source)"
