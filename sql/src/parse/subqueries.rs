@@ -16,7 +16,7 @@ use std::collections::HashMap;
 /// The places of the subqueries in one query.
 #[derive(Default)]
 pub struct Places {
-    /// Those that are being visited, the innermost last.
+    /// The subqueries that are being visited, the innermost last.
     entered: Vec<Location>,
     /// With the same place, the planner recognises a subquery that is both selected and a key.
     by_text: HashMap<String, Location>,
