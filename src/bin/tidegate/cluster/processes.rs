@@ -37,7 +37,7 @@ use tidegate_cluster::jobmanager::{self, JobManagerSettings};
 use tidegate_cluster::taskmanager::{self, TaskManagerSettings};
 
 /// Files and folders that the processes of a cluster create in their own folder.
-const CREATED_FILES: [&str; 13] = [
+const CREATED_FILES: [&str; 14] = [
     "audit.log",
     "audit.log.1",
     "instances",
@@ -47,6 +47,7 @@ const CREATED_FILES: [&str; 13] = [
     "programs",
     "record",
     "security",
+    "series",
     "taskmanager.log",
     "taskmanager.log.1",
     "token",
