@@ -15,6 +15,12 @@ fn mocked(servers: &str) -> KafkaSourceBuilder<Text> {
         .property("tidegate.data.path", "auto")
 }
 
+fn sorted(values: Vec<String>) -> Vec<i64> {
+    let mut numbers: Vec<i64> = values.iter().map(|n| n.parse().unwrap()).collect();
+    numbers.sort_unstable();
+    numbers
+}
+
 #[test]
 fn records_are_read_from_a_cluster_in_this_process() {
     let cluster = mock_cluster(2);
@@ -25,10 +31,7 @@ fn records_are_read_from_a_cluster_in_this_process() {
     for parallelism in [1, 3] {
         let source = source().bounded(true).build().unwrap();
         let output = tidegate::testing::run(parallelism, |env| env.source("numbers", source));
-        let mut values: Vec<i64> =
-            output.unwrap().values().iter().map(|n| n.parse().unwrap()).collect();
-        values.sort_unstable();
-        assert_eq!(values, (0..2000).collect::<Vec<_>>());
+        assert_eq!(sorted(output.unwrap().values()), Vec::from_iter(0..2000));
     }
     // An unbounded source, while brokers stop and restart.
     let mut down = false;
@@ -38,11 +41,14 @@ fn records_are_read_from_a_cluster_in_this_process() {
                 cluster.broker_down(broker).expect("there is one");
                 cluster.broker_up(broker).expect("there is one");
             }
-            numbered(&topic, 4, 2000..2100);
+
+            // The first producer has lost its connections, and may send a batch twice while it recovers.
+            numbered(&Topic::existing(&cluster.bootstrap_servers(), "mocked"), 4, 2000..2100);
         }
         seen.len() >= 2100
     });
-    assert_eq!(seen.unwrap().len(), 2100);
+    let written: i64 = (0..4).map(|partition| topic.end(partition)).sum();
+    assert_eq!(sorted(seen.unwrap()), Vec::from_iter(0..2100), "the topic has {written} records");
 }
 
 #[test]
