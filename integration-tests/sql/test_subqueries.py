@@ -69,6 +69,8 @@ MISTAKES = {
     "SELECT x FROM a, UNNEST((SELECT ARRAY_AGG(k) FROM b)) u (x)": "select that as a column first",
     "SELECT k FROM a WHERE k = ANY (ARRAY[1])": "ARRAY_CONTAINS",
     "CREATE TABLE c (k INT, n AS (SELECT 1)) WITH ('connector' = 'datagen'); SELECT n FROM c": "a subquery can't be used here",
+    "SELECT (VALUES (1)) FROM a": "write the value itself",
+    "SELECT 1 FROM a GROUP BY GROUPING SETS (k, GROUPING SETS (v))": "list all sets in the outer one",
     "SELECT k FROM a EXCEPT SELECT k, v FROM b": "different numbers of columns",
     "SELECT 1 FROM a GROUP BY CUBE (" + "k, " * 10 + "v)": "at most 1024 grouping sets",
     "SELECT " + "1 NOT IN (SELECT 1 WHERE " * 12 + "TRUE" + ")" * 12: "200",

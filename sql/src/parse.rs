@@ -378,6 +378,11 @@ impl From<ParserError> for Problem {
             Some(Position { line: line.parse().ok()?, column: column.parse().ok()? })
         });
 
+        if message.eq_ignore_ascii_case("Expected: ), found: SETS") {
+            let advice = "GROUPING SETS can't be nested; list all sets in the outer one";
+            return Problem::new(advice).at(position);
+        }
+
         let message = message
             .replace("Expected:", "expected")
             .replace("found: EOF", "found the end")

@@ -72,7 +72,7 @@ pub struct Call {
     pub argument_type: DataType,
     pub result_type: DataType,
     pub is_distinct: bool,
-    /// Rows may be taken back.
+    /// Rows may be taken back. A sum of floats is then exact, so it doesn't depend on their order.
     pub retracts: bool,
     pub separator: Value,
 }

@@ -311,6 +311,9 @@ fn check_call(name: &str, function: &Function, known: &[String]) -> PlanResult {
             "{shown} belongs in FROM or GROUP BY; select window_start or {shown}_START(..) instead"
         );
     }
+    if !is_known && name == "values" {
+        refuse!("VALUES can't stand for a single value; write the value itself, or use SELECT");
+    }
     if !is_known && !needs_over {
         return Err(Problem::unknown(
             "function",

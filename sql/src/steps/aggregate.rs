@@ -1,6 +1,6 @@
 //! The step that aggregates rows by keys, for `GROUP BY` and `DISTINCT`.
 
-use super::columns::{Id, among, ids_in, reference, references};
+use super::columns::{Id, among, case, ids_in, reference, references};
 use super::edits::{Memory, of_kind};
 use super::flow::{Compiled, Demand, Time, Wanted, position_or_push};
 use super::origins::level;
@@ -19,7 +19,7 @@ use crate::problem::{PlanResult, refuse};
 use crate::row::types;
 use datafusion_expr::expr::AggregateFunction;
 use datafusion_expr::planner::ContextProvider;
-use datafusion_expr::{Case, Expr, LogicalPlan, lit};
+use datafusion_expr::{Expr, LogicalPlan, lit};
 use std::collections::HashMap;
 use std::sync::Arc;
 use tidegate::operator::StateParameters;
@@ -155,7 +155,7 @@ impl Planner<'_> {
         };
         if let Some(filter) = &call.params.filter {
             label += &format!(" FILTER (WHERE {})", self.name_of(filter));
-            argument = Expr::Case(Case::new(None, vec![(filter.clone(), argument.into())], None));
+            argument = case(*filter.clone(), argument, None);
         }
 
         let result = self.add_column(label, result_type.clone(), Role::Plain);

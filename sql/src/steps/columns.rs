@@ -11,7 +11,7 @@ use crate::row::types;
 use arrow::datatypes::DataType;
 use datafusion_common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion_common::{Column, DFSchema};
-use datafusion_expr::{BinaryExpr, Expr, Operator, cast};
+use datafusion_expr::{BinaryExpr, Case, Expr, Operator, cast};
 use std::collections::BTreeSet;
 
 /// Expressions are computed recursively, on the stacks of actors.
@@ -281,6 +281,12 @@ fn measure(expr: &Expr) -> Size {
     });
     size.operations += usize::from(size.levels > 0);
     size
+}
+
+/// Returns a `CASE` with one branch.
+pub fn case(condition: Expr, value: Expr, otherwise: Option<Expr>) -> Expr {
+    let branch = (condition.into(), value.into());
+    Expr::Case(Case::new(None, vec![branch], otherwise.map(Box::new)))
 }
 
 /// Splits a condition into the parts that must all hold, in their order.

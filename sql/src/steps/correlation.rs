@@ -3,7 +3,7 @@
 //! The conditions with such columns are taken out, and become those of a join. On their way up through a step that groups or
 //! ranks, they must be equalities, whose inner parts become further keys of that step.
 
-use super::columns::{Id, conjuncts, ids_in, reference, references, resolve};
+use super::columns::{Id, case, conjuncts, ids_in, reference, references, resolve};
 use super::flow::reads_ambient;
 use super::top::{Selection, Sorted, bounds_of};
 use super::{Planner, Relation, Step, grouping_sets, unnest, window};
@@ -13,7 +13,7 @@ use datafusion_common::DFSchema;
 use datafusion_common::tree_node::{Transformed, TreeNode};
 use datafusion_expr::utils::conjunction;
 use datafusion_expr::{
-    BinaryExpr, Case, Distinct, Expr, Limit, LogicalPlan, Operator, binary_expr, lit, logical_plan,
+    BinaryExpr, Distinct, Expr, Limit, LogicalPlan, Operator, binary_expr, lit, logical_plan,
 };
 
 /// The rows of the outer query.
@@ -62,7 +62,7 @@ impl Outer<'_> {
 
         Ok(match conjunction(guards.filter(|guard| !reads_ambient(guard))) {
             Some(guard) if !matches!(value, Expr::Column(_) | Expr::Literal(..)) => {
-                Expr::Case(Case::new(None, vec![(guard.into(), value.into())], None))
+                case(guard, value, None)
             }
             _ => value,
         })

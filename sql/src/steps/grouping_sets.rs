@@ -1,12 +1,12 @@
 //! Grouping sets. Each row is copied for each set, and grouped by the number of that set and by its keys.
 
 use super::aggregate::BoundCall;
-use super::columns::{arguments_of, ids_in, reference, references, replaced};
+use super::columns::{arguments_of, case, ids_in, reference, references, replaced};
 use super::{Planner, Relation, Step};
 use crate::functions::markers::END_OF_KEYS;
 use crate::problem::{PlanResult, refuse};
 use datafusion_common::ScalarValue;
-use datafusion_expr::{Case, Expr, lit, logical_plan};
+use datafusion_expr::{Expr, lit, logical_plan};
 use std::collections::BTreeSet;
 
 /// The result of `GROUPING` has a bit for each argument.
@@ -43,8 +43,7 @@ impl Sets {
             return value;
         }
 
-        let branch = (number.clone().in_list(numbers, false).into(), value.into());
-        Expr::Case(Case::new(None, vec![branch], otherwise.map(Box::new)))
+        case(number.clone().in_list(numbers, false), value, otherwise)
     }
 }
 

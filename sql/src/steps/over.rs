@@ -1,7 +1,7 @@
 //! Functions with `OVER`. Each different frame of a `SELECT` is a step, and `ORDER BY` a time is one without functions.
 
 use super::aggregate::BoundCall;
-use super::columns::{Id, Role, among, reference, references};
+use super::columns::{Id, Role, among, case, reference, references};
 use super::edits::Memory;
 use super::flow::{Compiled, Demand, Wanted, position_or_push};
 use super::frames::{Completion, Over, SO_FAR};
@@ -17,7 +17,7 @@ use crate::problem::{PlanResult, refuse};
 use crate::row::types;
 use arrow::datatypes::DataType;
 use datafusion_expr::expr::{AggregateFunction, WindowFunction};
-use datafusion_expr::{Case, Expr, SortExpr, lit, logical_plan};
+use datafusion_expr::{Expr, SortExpr, lit, logical_plan};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidegate::operator::StateParameters;
@@ -152,11 +152,7 @@ impl Planner<'_> {
                     step.columns.extend(self.pass_on(&[default], |_| Role::Plain)?);
                     default = reference(step.columns[step.columns.len() - 1]);
                 }
-                Ok(Expr::Case(Case::new(
-                    None,
-                    vec![(lacks.into(), default.into())],
-                    Some(found.into()),
-                )))
+                Ok(case(lacks, default, Some(found)))
             }
             (name, arguments) => {
                 add(Aggregate::named(name).expect("only these are declared"), arguments)

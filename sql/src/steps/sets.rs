@@ -1,11 +1,12 @@
 //! `INTERSECT` and `EXCEPT`: a union of both sides, and two counts for each different row.
 
+use super::columns::case;
 use super::{Planner, Relation, Step};
 use crate::functions::aggregates::Aggregate;
 use crate::functions::markers::SET_OPERATIONS;
 use crate::problem::PlanResult;
 use datafusion_common::ScalarValue;
-use datafusion_expr::{Case, Expr, LogicalPlan, Union, lit};
+use datafusion_expr::{LogicalPlan, Union, lit};
 
 /// Returns the operation that the parser has written as this union, such as `EXCEPT ALL`.
 pub fn operation_of(node: &Union) -> Option<&str> {
@@ -30,8 +31,7 @@ impl Planner<'_> {
         let is_intersection = word == "INTERSECT";
         if keeps_repeats {
             let count = if is_intersection {
-                let fewer = (first.clone().lt(second.clone()).into(), first.into());
-                Expr::Case(Case::new(None, vec![fewer], Some(second.into())))
+                case(first.clone().lt(second.clone()), first, Some(second))
             } else {
                 first - second
             };

@@ -2,9 +2,8 @@
 //!
 //! `EXISTS` and `IN` need a join that marks the rows with a partner. A value needs a `LEFT JOIN` with aggregates.
 
-use super::columns::{Id, Role, arguments_of, reference, references, replaced, resolve};
+use super::columns::{Id, Role, arguments_of, case, reference, references, replaced, resolve};
 use super::correlation::{Correlated, Outer};
-use super::flow::reads_ambient;
 use super::join::{JoinInput, JoinStep, Method};
 use super::top::{Sorted, bounds_of};
 use super::{Planner, Relation, Step};
@@ -16,7 +15,7 @@ use arrow::datatypes::DataType;
 use datafusion_common::{DFSchema, ScalarValue};
 use datafusion_expr::planner::ContextProvider;
 use datafusion_expr::utils::{conjunction, disjunction};
-use datafusion_expr::{Case, Distinct, Expr, LogicalPlan, Operator, Projection, binary_expr, lit};
+use datafusion_expr::{Distinct, Expr, LogicalPlan, Operator, Projection, binary_expr, lit};
 
 /// The rows of the outer query stay even without a partner.
 const IS_OUTER: [bool; 2] = [true, false];
@@ -104,11 +103,6 @@ fn operator_named(name: &Expr) -> Operator {
     }
 }
 
-fn case(condition: Expr, value: Expr, otherwise: Option<Expr>) -> Expr {
-    let branch = (condition.into(), value.into());
-    Expr::Case(Case::new(None, vec![branch], otherwise.map(Box::new)))
-}
-
 fn parts_of(comparison: &Expr) -> [&Expr; 2] {
     let Expr::BinaryExpr(parts) = comparison else { unreachable!("it has been built as one") };
     [&parts.left, &parts.right]
@@ -132,13 +126,7 @@ impl Planner<'_> {
         conditions: Vec<Expr>,
     ) -> PlanResult<Relation> {
         let result = Expr::from(node.schema.qualified_field(node.expr.len() - 1));
-        let is_of_input = |condition: &Expr| {
-            let columns = condition.column_refs();
-            !reads_ambient(condition)
-                && columns.iter().all(|column| node.input.schema().has_column(column))
-        };
-        let (below, above): (Vec<_>, Vec<_>) = conditions.into_iter().partition(is_of_input);
-        let input = self.lower(&node.input, below)?;
+        let (input, above) = self.input_of(node, conditions)?;
 
         let subquery = Subquery::of(node, above.contains(&result));
         let joined = self.within("subquery", |planner| planner.answered(input, &subquery));

@@ -27,20 +27,27 @@ pub fn is_unnest(node: &Projection) -> bool {
 }
 
 impl Planner<'_> {
+    /// Plans the input of a projection that appends columns, with the conditions that need none of those. Returns the others.
+    pub(super) fn input_of(
+        &mut self,
+        node: &Projection,
+        conditions: Vec<Expr>,
+    ) -> PlanResult<(Relation, Vec<Expr>)> {
+        let is_of_input = |condition: &Expr| {
+            let columns = condition.column_refs();
+            !reads_ambient(condition)
+                && columns.iter().all(|column| node.input.schema().has_column(column))
+        };
+        let (below, above) = conditions.into_iter().partition(is_of_input);
+        Ok((self.lower(&node.input, below)?, above))
+    }
+
     pub(super) fn unnest(
         &mut self,
         node: &Projection,
         conditions: Vec<Expr>,
     ) -> PlanResult<Relation> {
-        let is_of_input = |condition: &Expr| {
-            !reads_ambient(condition)
-                && condition
-                    .column_refs()
-                    .iter()
-                    .all(|column| node.input.schema().has_column(column))
-        };
-        let (below, above): (Vec<_>, Vec<_>) = conditions.into_iter().partition(is_of_input);
-        let input = self.lower(&node.input, below)?;
+        let (input, above) = self.input_of(node, conditions)?;
 
         let Some([collection, _, is_outer]) = arguments_of(&node.expr[input.outputs.len()], UNNEST)
         else {
