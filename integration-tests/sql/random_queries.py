@@ -13,6 +13,7 @@ CONDITIONS = ("TRUE", "v > 2", "v > 5", "w < 7", "w IS NOT NULL", "v + w > 6")
 AGGREGATES = ("0", "0", "count(*)", "sum(v)", "sum(w)", "sum(v * w)", "max(v)", "min(w)", "count(DISTINCT w)")
 HAVING = ("TRUE", "TRUE", "count(*) > 2", "sum(v) % 2 = 0", "max(w) >= 0")
 ARRAYS = ("ARRAY[v, w]", "CASE WHEN v > 5 THEN ARRAY[w, v, v] WHEN v > 2 THEN ARRAY[v] END")
+MAY_CHANGE = re.compile(r"FROM [ud]\b|GROUP BY|OVER|LEFT JOIN")
 JOINED = ("0", "l.v", "l.w", "r.v", "r.w", "l.v + r.w")
 
 # In these, `l.` is the outer query, `r.` the subquery, and `@` its FROM.
@@ -134,7 +135,9 @@ class Generator:
 
     def unnest(self, depth: int) -> str:
         rows = self.subquery(depth)
-        elements = f"UNNEST({self.hole(ARRAYS)}) WITH ORDINALITY AS e{self.aliases} (x, n)"
+        # The results of final rows stay as they are after an edit, so the oracle could not tell which keys those have.
+        array = self.hole(ARRAYS) if MAY_CHANGE.search(rows) else self.dice.choice(ARRAYS)
+        elements = f"UNNEST({array}) WITH ORDINALITY AS e{self.aliases} (x, n)"
         return f"SELECT k * 4 + n AS k, g, x AS v, w FROM {rows} CROSS JOIN {elements}"
 
     def filtered(self, depth: int) -> str:
