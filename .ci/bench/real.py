@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import astuple, replace
 
 from real_engines import Case, Cost, DuckDb, Engine, Jvm, Rust, Sql, flink, kafka_streams, measure
-from real_sql import FILL_PARQUET, PARQUET_QUERIES
+from real_sql import FILE_QUERIES, FILL_FILE
 
 PARTS = ["json", "avro", "sql", "wide", "small", "tls", "files", "parquet", "backlog", "latency"]
 
@@ -111,14 +111,16 @@ class Bench:
     def parquet(self) -> None:
         engines: list[Sql | DuckDb] = [*self.builds_of_sql, DuckDb()]
         with tempfile.TemporaryDirectory() as folder:
-            path = f"{folder}/orders.parquet"
-            DuckDb().execute(FILL_PARQUET.format(path))
+            for title, ending, query, has_checkpoints in FILE_QUERIES:
+                path = f"{folder}/orders.{ending}"
+                if not os.path.exists(path):
+                    DuckDb().execute(FILL_FILE.format(path))
 
-            for title, query in PARQUET_QUERIES.items():
-                rounds = [[engine.query(query.format(path)) for engine in engines] for _ in range(self.arguments.rounds)]
+                text = query.format(path)
+                rounds = [[engine.query(text, has_checkpoints) for engine in engines] for _ in range(self.arguments.rounds)]
                 if len({tuple(sorted(answer.splitlines())) for _, answer in rounds[0]}) > 1:
                     sys.exit(f"bench-real: the answers to {query} differ")
-                report(f"Parquet, {title}", engines, [[cost for cost, _ in runs] for runs in zip(*rounds, strict=True)])
+                report(title, engines, [[cost for cost, _ in runs] for runs in zip(*rounds, strict=True)])
 
     def variant(self, name: str, orders: Case) -> None:
         """Compares only our builds and paths, on both jobs."""

@@ -131,8 +131,10 @@ class Sql:
             of_engine = options[len(case.options()) :]
             return measure([self.program, case.script(), f"--parallelism={case.parallelism}", *of_engine])[0]
 
-    def query(self, text: str) -> tuple[Cost, str]:
-        return measure([self.program, text, "--parallelism=1", "--format=csv", "--progress=off"])
+    def query(self, text: str, has_checkpoints: bool) -> tuple[Cost, str]:
+        with tempfile.TemporaryDirectory() as folder:
+            checkpoints = [f"--checkpoint-dir={folder}", "--checkpoint-interval=1000"] if has_checkpoints else []
+            return measure([self.program, text, "--parallelism=1", "--format=csv", "--progress=off", *checkpoints])
 
 
 class DuckDb:
@@ -147,7 +149,7 @@ class DuckDb:
         """Counts the start of Python, too."""
         return measure([sys.executable, "-c", DUCKDB_QUERY, statement])[0]
 
-    def query(self, text: str) -> tuple[Cost, str]:
+    def query(self, text: str, _has_checkpoints: bool) -> tuple[Cost, str]:
         with tempfile.TemporaryDirectory() as folder:
             answer = pathlib.Path(folder, "answer.csv")
             return self.execute(f"COPY ({text}) TO '{answer}'"), answer.read_text()

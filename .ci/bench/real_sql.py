@@ -22,14 +22,20 @@ JOBS = {
 }
 
 # Orders like those in the topics, which DuckDB writes with its default settings.
-FILL_PARQUET = """COPY (SELECT n AS order_id, 'customer-' || hash(n, 1) % 20000 AS customer, 'item-' || hash(n, 2) % 5000 AS product,
+FILL_FILE = """COPY (SELECT n AS order_id, 'customer-' || hash(n, 1) % 20000 AS customer, 'item-' || hash(n, 2) % 5000 AS product,
     (100 + hash(n, 3) % 50000)::BIGINT AS cents, 1790000100000 + n AS order_time, 'the door code is ' || hex(hash(n, 4)) AS note
     FROM range(10000000) numbers(n)) TO '{}'"""
 
-PARQUET_QUERIES = {
-    "GROUP BY": "SELECT customer, count(*) AS orders, sum(cents) AS cents FROM '{}' GROUP BY customer",
-    "one row by a sorted column": "SELECT * FROM '{}' WHERE order_id = 7654321",
-}
+GROUPS = "SELECT customer, count(*) AS orders, sum(cents) AS cents FROM '{}' GROUP BY customer"
+
+# The title of each query, the ending of its file, its text, and whether Tidegate takes checkpoints.
+FILE_QUERIES = [
+    ("Parquet, GROUP BY", "parquet", GROUPS, False),
+    ("Parquet, GROUP BY with checkpoints", "parquet", GROUPS, True),
+    ("Parquet, one row by a sorted column", "parquet", "SELECT * FROM '{}' WHERE order_id = 7654321", False),
+    ("CSV, GROUP BY", "csv", GROUPS, False),
+    ("JSON, GROUP BY", "json", GROUPS, False),
+]
 
 
 def between_topics(job: str, broker: str, source: str, target: str, batch_size: int | None) -> str:
