@@ -67,7 +67,7 @@ SQL_CORPORA = $(call OUTSIDE,CORPORA,the repositories in integration-tests/sql/c
 TPCH = "$$(.ci/tool python tpch duckdb 'tpchgen-cli~=2.0')/python" -B integration-tests/sql/tpch.py $(SQL_CORPORA)
 SQL_UNITTEST = $(SQL_TESTS) PYTHONPATH=$(CURDIR)/integration-tests/sql .ci/with-servers $(SQL_PYTHON) -m unittest -v
 # As one step, all tests of SQL would not fit into the time that CI has on slow cores.
-SQL_SCRIPT_TESTS := test_chaos test_chaos_scripts test_long_values test_scripts test_shell test_subqueries test_times test_turns
+SQL_SCRIPT_TESTS := test_batches test_chaos test_chaos_scripts test_long_values test_scripts test_shell test_subqueries test_times test_turns
 
 sql-programs: setup-test
 	cargo build $(ALL) --exclude engine-docs --bins --example long_haul --example own_functions --example nexmark --example bottlenecks --example key_sizes --example large_key --example recipes --example auctions

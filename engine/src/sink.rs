@@ -100,6 +100,13 @@ pub trait SinkWriter<T>: 'static {
     /// Writes a record. Must not block.
     fn write(&mut self, at: Timestamp, value: T) -> Result;
 
+    /// Returns the number of records for which this one counts in metrics.
+    #[doc(hidden)]
+    #[inline(always)]
+    fn weight_of(&self, _value: &T) -> u64 {
+        1
+    }
+
     /// Returns `true` if it can take more records now. Otherwise input stops, back to the source.
     fn has_room(&self) -> bool {
         true

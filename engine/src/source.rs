@@ -178,6 +178,12 @@ pub trait SourceReader: 'static {
         false
     }
 
+    /// Emits the records that it has read and held back, because a barrier or an early end follows.
+    #[doc(hidden)]
+    fn emit_gathered<C: Collector<Self::Item>>(&mut self, _out: &mut C) -> Result {
+        Ok(())
+    }
+
     /// Announces the checkpoint for which [`SourceReader::splits`] is called next.
     fn begin_checkpoint(&mut self, _checkpoint: CheckpointId) {}
 
@@ -435,7 +441,11 @@ impl<S: Source, D: Collector<S::Item> + Stage> Head for SourceHead<S, D> {
             return Ok(Poll::Wait(gate::CHECK_INTERVAL));
         };
         let is_drained = self.drained && !(self.empties_intake && reader.holds_input());
-        let polled = if is_drained { Ok(Poll::End) } else { reader.poll(budget, &mut self.down) };
+        let polled = if is_drained {
+            reader.emit_gathered(&mut self.down).map(|()| Poll::End)
+        } else {
+            reader.poll(budget, &mut self.down)
+        };
         let found = match polled {
             Ok(found) => found,
             Err(error) => {
@@ -461,6 +471,9 @@ impl<S: Source, D: Collector<S::Item> + Stage> Head for SourceHead<S, D> {
     }
 
     fn trigger(&mut self, barrier: Barrier) -> Result {
+        if let Some(reader) = &mut self.reader {
+            reader.emit_gathered(&mut self.down).map_err(|error| self.without_record(error))?;
+        }
         self.save(barrier).map_err(|error| self.without_record(error))?;
         // A later checkpoint means that the earlier stop was aborted.
         self.stopped = (barrier.kind == BarrierKind::Stop).then_some(barrier.id);

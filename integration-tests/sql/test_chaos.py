@@ -10,7 +10,9 @@ import re
 import subprocess
 import unittest
 from collections import Counter
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
+from unittest import mock
 
 from engines import ROOT, SQL, applied, attempt, counted, files, folder, run_through_kill, saved, wait_until
 from random_clauses import Files, for_duckdb, random_select
@@ -260,6 +262,11 @@ def seeds() -> range:
     return range(first, first + rounds)
 
 
+def batches_for(seed: int) -> AbstractContextManager[object]:
+    """Lets even the few rows of these files travel as batches, in three rounds of four."""
+    return mock.patch.dict(os.environ, TIDEGATE_SQL_BATCH_ROWS=str([0, 1024, 1, 7][seed % 4]))
+
+
 class Chaos(unittest.TestCase):
     def test_targets_equal_their_queries(self) -> None:
         counts: Counter[str] = Counter()
@@ -276,7 +283,7 @@ class Chaos(unittest.TestCase):
 
     def test_steps_in_event_time_equal_duckdb_behind_each_other(self) -> None:
         for seed in seeds():
-            with self.subTest(f"make chaos-sql QUERIES={QUERIES_OF_A_ROUND} SEED={seed}"):
+            with self.subTest(f"make chaos-sql QUERIES={QUERIES_OF_A_ROUND} SEED={seed}"), batches_for(seed):
                 faults = faults_in_event_time(seed)
                 self.assertFalse(faults, "\n" + "\n".join(faults))
         print(f"{len(seeds()) * CHAINS_OF_A_ROUND:,} queries in event time")
@@ -288,7 +295,7 @@ class Chaos(unittest.TestCase):
         self.assertEqual([reason for reason in LISTED_REASONS + REASONS_ON_STREAMS if reason not in manual], [])
 
         for seed in seeds():
-            with self.subTest(f"make chaos-sql QUERIES={QUERIES_OF_A_ROUND} SEED={seed}"):
+            with self.subTest(f"make chaos-sql QUERIES={QUERIES_OF_A_ROUND} SEED={seed}"), batches_for(seed):
                 faults = faults_of_clauses(seed, counts)
                 self.assertFalse(faults, "\n" + "\n".join(faults))
 

@@ -74,7 +74,7 @@ class Parquet(unittest.TestCase):
             self.assert_equals_duckdb(f"SELECT name, count(*), sum(n) FROM {{}} WHERE {condition} GROUP BY name", parallelism=1)
         self.assert_equals_duckdb("SELECT name, count(name), sum(char_length(name)) FROM {} GROUP BY name")
 
-        # A value that doesn't fit makes the source read single rows, and so do checkpoints.
+        # A value that doesn't fit makes the source read single rows.
         script = f"""SET 'execution.runtime-mode' = 'batch';
             SET 'table.exec.on-error' = 'dead-letters'; SET 'table.exec.dead-letters.path' = '{folder()}/bad.jsonl';
             CREATE TABLE t (name STRING, small TINYINT) {files(self.path, "parquet")}
@@ -99,7 +99,7 @@ class Parquet(unittest.TestCase):
         query = f"SELECT flag, sum(ratio), last_value(id), sum(10 / (id - 3000)) FROM '{self.path}' WHERE id > 2100 GROUP BY flag"
         self.assertIn("rows.parquet:3001", attempt(query).stderr)
 
-        # With checkpoints, the source sums up nothing.
+        # With checkpoints, the source sums up no floats.
         lenient = f"SET 'table.exec.on-error' = 'dead-letters'; SET 'table.exec.dead-letters.path' = '{folder()}/bad.jsonl'; {query}"
         summed, single = (run(lenient, "--parallelism=1", *more) for more in ([], [f"--checkpoint-dir={folder()}"]))
         self.assertCountEqual(summed.splitlines(), single.splitlines())

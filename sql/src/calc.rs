@@ -24,9 +24,6 @@ use tidegate::Error;
 use tidegate::prelude::Timestamp;
 use tidegate_engine::error::catch;
 
-/// The most rows that are computed together.
-pub const BATCH_ROWS: usize = 1024;
-
 /// All filters and expressions between two steps.
 #[derive(Default)]
 pub struct Program {

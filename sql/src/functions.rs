@@ -32,7 +32,7 @@ use arrow::datatypes::DataType;
 use datafusion_expr::ScalarUDF;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use typed::Typed;
+use typed::{FindPart, Typed};
 
 /// The functions whose calls have a special syntax.
 pub const JSON_FORMS: [&str; 7] = [
@@ -176,6 +176,10 @@ impl Functions {
         compute: fn(&[Value]) -> ValueResult,
     ) {
         self.add(signature, move |arguments| Typed::strict(arguments, result.clone(), compute));
+    }
+
+    fn add_part_of_text(&mut self, signature: &str, find: FindPart) {
+        self.add(signature, move |arguments| Typed::part_of_text(arguments, find));
     }
 
     /// Adds a function of DataFusion that has Flink's meaning.

@@ -18,6 +18,7 @@ use crate::settings::Settings;
 use crate::shown::{self, state::StateTable};
 use crate::tables::source::{Reading, Stop};
 use crate::tables::{Rows, Table, Writing, watermarks};
+use arrow::datatypes::DataType;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidegate::graph::Identity;
@@ -109,7 +110,13 @@ impl<'a> Builder<'a> {
     fn scan(&mut self, scan: Scan, stream: Option<ProgramTable>, stop: Stop) -> Result<Vec<Rows>> {
         let Scan { table, columns, calc, readers, pushdown, is_awaited, parameters } = scan;
         let uid = source_uid(&table.name);
+        // Several readers of a batch would each make their own copy of its texts, where those of a row share them.
+        let has_texts = table
+            .fields(&columns)
+            .iter()
+            .any(|field| matches!(field.data_type(), DataType::Utf8 | DataType::Binary));
         let reading = Reading {
+            allows_batches: !is_awaited && (readers == 1 || !has_texts),
             is_awaited,
             pushdown,
             parameters,
@@ -125,6 +132,7 @@ impl<'a> Builder<'a> {
         if let Some(mut calc) = calc {
             calc.is_of_source = true;
             calc.keeps_origins = true;
+            calc.keeps_batches = true;
             rows = narrowed(self.calc(rows, calc, &uid));
         }
         if let Some(delay) = table.watermark_delay {
@@ -147,12 +155,13 @@ impl<'a> Builder<'a> {
     fn insert(
         &mut self,
         table: &Table,
-        answer: Answer,
+        mut answer: Answer,
         has_folders: bool,
         job_names: &[String],
     ) -> Result {
         let keys = answer.flow.calc.keys;
         let has_changes = answer.changes;
+        answer.flow.calc.keeps_batches = keys == 0 && table.abilities().takes_batches;
         let rows = self.answer_in(answer, Order::AsWritten);
 
         let name = sink_uid(&table.name);
@@ -313,7 +322,7 @@ impl<'a> Builder<'a> {
 
     /// Its uid lists the columns, so that an edited query can't misread the rows that a checkpoint has caught in flight.
     fn calc(&mut self, rows: Rows, mut calc: Calc, step: &str) -> Rows {
-        let columns = types::name(&arrow::datatypes::DataType::Struct(calc.columns.clone()));
+        let columns = types::name(&DataType::Struct(calc.columns.clone()));
         let letters = self.letters_of(&mut calc.rejects);
 
         let view = Arc::new(calc.view.clone());

@@ -11,6 +11,7 @@ pub mod layout;
 pub mod maps;
 mod nested;
 mod read;
+pub mod read_rows;
 pub mod text;
 pub mod time;
 pub mod types;
@@ -21,6 +22,7 @@ pub mod zones;
 
 pub use value::{Float, Value};
 
+use read_rows::ReadRows;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use tidegate_engine::origin::KeptOrigin;
@@ -39,11 +41,14 @@ pub struct RowChange {
     /// Rows are gathered and forked, so each carries its origin, up to the first step with state.
     #[serde(skip)]
     pub origin: Option<Origin>,
+    /// Many new rows, in place of the two versions. A batch never leaves the chain of its source, and only goes to those who ask.
+    #[serde(skip)]
+    pub batch: Option<Box<ReadRows>>,
 }
 
 impl RowChange {
     pub fn new(before: Option<Row>, after: Option<Row>) -> Self {
-        RowChange { before, after, origin: None }
+        RowChange { before, after, origin: None, batch: None }
     }
 
     pub fn insert(row: Row) -> Self {
@@ -52,6 +57,10 @@ impl RowChange {
 
     pub fn delete(row: Row) -> Self {
         RowChange::new(Some(row), None)
+    }
+
+    pub fn insert_all(rows: ReadRows) -> Self {
+        RowChange { batch: Some(Box::new(rows)), ..RowChange::default() }
     }
 
     /// Returns what stands for many new rows of one group. Only a source sends it, to a `GROUP BY` that expects no old versions,
@@ -67,7 +76,7 @@ impl RowChange {
 
     /// Returns `true` for a change without a row. A source emits one to say that it has read what its table had at the start.
     pub fn is_empty(&self) -> bool {
-        self.before.is_none() && self.after.is_none()
+        self.before.is_none() && self.after.is_none() && self.batch.is_none()
     }
 
     /// Iterates over the versions of the row that it has.

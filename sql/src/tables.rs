@@ -14,6 +14,7 @@ mod generated;
 mod iceberg;
 pub mod inference;
 mod kafka;
+mod labels;
 pub mod lookup;
 mod messages;
 mod metadata;
@@ -152,7 +153,7 @@ impl Table {
             }
         }
 
-        let mut table = Table { declared_times, ..Table::of(name, columns.into(), BlackHole) };
+        let mut table = Table { declared_times, ..Table::of(name, columns.into(), print::Dropped) };
         table.key =
             definition.key.iter().map(|name| table.column(name)).collect::<PlanResult<_>>()?;
         Ok(table)

@@ -16,6 +16,8 @@ mod time_rules;
 mod zone;
 
 pub use self::csv::Csv;
+#[doc(hidden)]
+pub use self::csv::columns::{CsvColumns, CsvLines};
 pub use csv_out::CsvOut;
 pub use json::{JsonLines, JsonLinesOut};
 pub use lines::{Lines, LinesOut};
@@ -137,6 +139,21 @@ pub trait Format: Clone + Send + Sync + 'static {
 
     /// Decodes one record without its newline. Returns `None` for a line without a record, such as a blank one.
     fn decode(&mut self, record: &[u8]) -> Result<Option<Self::Item>, Bad>;
+
+    /// Decodes at most `limit` lines from the start of `bytes` as one record. No quote there opens a field. After `None`, they
+    /// are decoded one by one.
+    #[doc(hidden)]
+    fn decode_together(&mut self, _bytes: &[u8], _limit: usize) -> Option<Together<Self::Item>> {
+        None
+    }
+}
+
+/// One record that stands for several lines.
+#[doc(hidden)]
+pub struct Together<T> {
+    pub record: T,
+    pub lines: usize,
+    pub bytes: usize,
 }
 
 /// Encodes records of one type for a file.

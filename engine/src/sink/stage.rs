@@ -328,11 +328,11 @@ impl<T, W: SinkWriter<T>> Collector<T> for SinkStage<T, W> {
             return Ok(());
         };
 
+        self.written += writer.weight_of(&value);
         let mark = PanicMark::new(&self.name);
         let result = writer.write(at, value);
         mark.disarm();
 
-        self.written += 1;
         result.map_err(|error| self.named(error))
     }
 

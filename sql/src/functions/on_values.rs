@@ -11,10 +11,21 @@ pub type RowFunction = dyn Fn(&[Value]) -> ValueResult + Send + Sync;
 pub enum OnValues {
     Input(usize),
     Constant(Value),
-    Call(Arc<RowFunction>, Arc<[OnValues]>),
+    Call {
+        compute: Arc<RowFunction>,
+        arguments: Arc<[OnValues]>,
+        /// It also works on arrays, without a value for each row.
+        has_kernel: bool,
+    },
 }
 
 impl OnValues {
+    /// Returns `true` if one of its calls would turn arrays into values and back.
+    pub fn lacks_kernel(&self) -> bool {
+        let OnValues::Call { arguments, has_kernel, .. } = self else { return false };
+        !has_kernel || arguments.iter().any(OnValues::lacks_kernel)
+    }
+
     /// Returns a value for each row, or a single one for a constant. `input` returns those of an input.
     pub fn evaluate(
         &self,
@@ -24,7 +35,7 @@ impl OnValues {
         match self {
             OnValues::Input(index) => Ok(input(*index)),
             OnValues::Constant(value) => Ok(vec![value.clone()]),
-            OnValues::Call(compute, arguments) => {
+            OnValues::Call { compute, arguments, .. } => {
                 let columns = arguments.iter().map(|argument| argument.evaluate(rows, input));
                 each_row(columns.collect::<ValueResult<_>>()?, rows, &**compute)
             }

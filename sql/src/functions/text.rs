@@ -34,20 +34,19 @@ pub fn register(functions: &mut Functions) {
         pad(values, |text, padding| text.to_owned() + &padding)
     });
 
-    functions.add_strict("substring|substr(text, integer, integer?)", Utf8, substring);
-    functions.add_strict("left(text, integer)", Utf8, |values| {
-        Ok(split_at(values[0].text(), values[1].int()).0.into())
+    functions.add_part_of_text("substring|substr(text, integer, integer?)", substring);
+    functions.add_part_of_text("left(text, integer)", |text, values| {
+        Some(split_at(text, values[0].int()).0)
     });
-    functions.add_strict("right(text, integer)", Utf8, |values| {
-        let text = values[0].text();
-        Ok(split_at(text, length(text).saturating_sub(values[1].int())).1.into())
+    functions.add_part_of_text("right(text, integer)", |text, values| {
+        Some(split_at(text, length(text).saturating_sub(values[0].int())).1)
     });
     functions.add_strict("position|locate(text, text, integer?)", Int32, |values| {
         Ok(position(&values[1], &values[0], values.get(2).map_or(1, Value::int)))
     });
     functions
         .add_strict("instr(text, text)", Int32, |values| Ok(position(&values[0], &values[1], 1)));
-    functions.add_strict("split_index(text, text, integer)", Utf8, split_index);
+    functions.add_part_of_text("split_index(text, text, integer)", split_index);
     functions.add_strict("split(text, text)", types::array_of(Utf8), |values| {
         let text = values[0].text();
         let separator = values[1].text();
@@ -165,19 +164,18 @@ fn pad(values: &[Value], combine: fn(&str, String) -> String) -> ValueResult {
 }
 
 /// The start 0 counts as 1, and a negative one from the end.
-fn substring(values: &[Value]) -> ValueResult {
-    let text = values[0].text();
-    let count = values.get(2).map_or(i64::MAX, Value::int);
-    let skipped = match values[1].int() {
+fn substring<'a>(text: &'a str, values: &[Value]) -> Option<&'a str> {
+    let count = values.get(1).map_or(i64::MAX, Value::int);
+    let skipped = match values[0].int() {
         start @ ..0 => length(text) + start,
         start => (start - 1).max(0),
     };
 
-    Ok(match (skipped, count) {
-        (_, ..0) => Value::Null,
-        (..0, _) => "".into(),
-        _ => split_at(split_at(text, skipped).1, count).0.into(),
-    })
+    match (skipped, count) {
+        (_, ..0) => None,
+        (..0, _) => Some(""),
+        _ => Some(split_at(split_at(text, skipped).1, count).0),
+    }
 }
 
 fn position(text: &Value, wanted: &Value, start: i64) -> Value {
@@ -187,21 +185,18 @@ fn position(text: &Value, wanted: &Value, start: i64) -> Value {
     )
 }
 
-fn split_index(values: &[Value]) -> ValueResult {
-    let text = values[0].text();
-    let separator = values[1].text();
-    Ok(match usize::try_from(values[2].int()) {
-        Ok(index) if !text.is_empty() && separator.is_empty() => {
-            text.split(char::is_whitespace).nth(index).into()
-        }
+fn split_index<'a>(text: &'a str, values: &[Value]) -> Option<&'a str> {
+    let separator = values[0].text();
+    let index = usize::try_from(values[1].int()).ok().filter(|_| !text.is_empty())?;
+
+    match separator.as_bytes() {
+        [] => text.split(char::is_whitespace).nth(index),
         // A search for a text builds tables first, and parts are too short for that of a `char`.
-        Ok(index)
-            if !text.is_empty()
-                && let Ok(sign) = separator.parse::<char>() =>
-        {
-            text.split([sign]).nth(index).into()
+        [sign] => {
+            let mut ends = text.bytes().enumerate().filter(|(_, byte)| byte == sign);
+            let start = if index == 0 { 0 } else { ends.nth(index - 1)?.0 + 1 };
+            Some(&text[start..ends.next().map_or(text.len(), |(end, _)| end)])
         }
-        Ok(index) if !text.is_empty() => text.split(separator).nth(index).into(),
-        _ => Value::Null,
-    })
+        _ => text.split(separator).nth(index),
+    }
 }

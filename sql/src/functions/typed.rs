@@ -6,7 +6,7 @@ use super::on_values::{OnValues, RowFunction, each_row};
 use crate::problem::{PlanResult, refuse};
 use crate::row::arrays::{from_array, to_array};
 use crate::row::{Value, ValueResult, cast, types, zones};
-use arrow::array::{ArrayRef, AsArray, RecordBatch, RecordBatchOptions};
+use arrow::array::{ArrayRef, AsArray, RecordBatch, RecordBatchOptions, StringArray};
 use arrow::datatypes::{DataType, Schema, TimestampMicrosecondType, TimestampMillisecondType};
 use datafusion_common::config::ConfigOptions;
 use datafusion_common::{DataFusionError, ScalarValue};
@@ -20,6 +20,9 @@ use std::sync::{Arc, LazyLock};
 
 /// Views, `COALESCE` and `BETWEEN` repeat their parts, so an expression can be far larger than its text.
 pub const MAX_OPERATIONS: usize = 5000;
+
+/// Returns a part of a text, given the further arguments of a call.
+pub type FindPart = for<'a> fn(&'a str, &[Value]) -> Option<&'a str>;
 
 /// An expression with its type.
 #[derive(Clone)]
@@ -150,7 +153,11 @@ impl Typed {
         });
         // An array also narrows numbers and times to their type.
         let parts = parts.collect::<Option<_>>().filter(|_| result == DataType::Utf8);
-        let on_values = parts.map(|parts| OnValues::Call(compute.clone(), parts));
+        let on_values = parts.map(|arguments| OnValues::Call {
+            compute: compute.clone(),
+            arguments,
+            has_kernel: false,
+        });
 
         let data_type = result.clone();
         let call = Typed::by_batch(arguments, result, move |columns, rows| {
@@ -170,6 +177,31 @@ impl Typed {
         Typed::by_row(arguments, result, move |values| {
             if values.iter().any(Value::is_null) { Ok(Value::Null) } else { compute(values) }
         })
+    }
+
+    /// Calls a function that finds a part of its first argument by the others. If one of them is `NULL`, so is the result.
+    pub fn part_of_text(arguments: Vec<Typed>, find: FindPart) -> PlanResult<Self> {
+        let text = arguments[0].clone();
+        let constant = |argument: &Typed| argument.value().filter(|value| !value.is_null());
+        let constants: Option<Vec<_>> = arguments[1..].iter().map(constant).collect();
+
+        let mut call = Typed::strict(arguments, DataType::Utf8, move |values| {
+            Ok(find(values[0].text(), &values[1..]).into())
+        })?;
+        let Some(constants) = constants.filter(|_| text.constant.is_none()) else {
+            return Ok(call);
+        };
+
+        let kernel = Typed::by_batch(vec![text], DataType::Utf8, move |columns, rows| {
+            let texts = to_arrays(columns, rows)?;
+            let parts = texts[0].as_string::<i32>().iter().map(|text| find(text?, &constants));
+            Ok(Arc::new(StringArray::from_iter(parts)))
+        })?;
+        call.physical = kernel.physical;
+        if let Some(OnValues::Call { has_kernel, .. }) = &mut call.on_values {
+            *has_kernel = true;
+        }
+        Ok(call)
     }
 
     /// Returns the value of a constant.

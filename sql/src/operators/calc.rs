@@ -1,10 +1,13 @@
 //! Gathers rows for a [`Program`]. It emits them before each signal and turn, so it has no state and adds no latency.
 
+mod batches;
+
 use super::held::{Held, Patience};
 use super::initial_content::BEGUN;
 use super::rejects::Rejects;
-use crate::calc::{BATCH_ROWS, Failure, Numbered, Program};
+use crate::calc::{Failure, Numbered, Program};
 use crate::functions::typed::references::MAX_BATCH_BYTES;
+use crate::row::read_rows::BATCH_ROWS;
 use crate::row::view::RowView;
 use crate::row::zones::LocalZone;
 use crate::row::{Row, RowChange, Value, time};
@@ -35,6 +38,14 @@ pub struct EventTime {
     /// Milliseconds by which watermarks are held back.
     pub lag: i64,
     pub name: String,
+}
+
+impl EventTime {
+    #[inline]
+    fn of(&self, value: &Value) -> Timestamp {
+        let at = value.int() + self.offset;
+        self.zone.map_or(Timestamp(at), |zone| zone.last_instant(at))
+    }
 }
 
 /// The fate of an update whose two versions come out the same.
@@ -69,6 +80,7 @@ pub struct Calc {
     pub program: Arc<Program>,
     is_identity: bool,
     only_chooses: bool,
+    suits_columns: bool,
     pub columns: Fields,
     /// Its name, unless it only chooses columns.
     pub clause: Option<String>,
@@ -91,6 +103,8 @@ pub struct Calc {
     pub is_of_source: bool,
     /// No exchange follows, so later operators can still describe the origin of a row.
     pub keeps_origins: bool,
+    /// The operators after it take [batches](RowChange::batch).
+    pub keeps_batches: bool,
     /// It feeds the left side of a join that [awaits its table](super::initial_content).
     pub begins_at_once: bool,
     has_watermark: bool,
@@ -120,6 +134,7 @@ impl Calc {
         Calc {
             is_identity: program.is_identity(),
             only_chooses: program.only_chooses(),
+            suits_columns: program.suits_columns(&columns),
             program: Arc::new(program),
             clause: None,
             view: RowView { columns: columns.clone(), keys, skipped: 0, has_summaries: false },
@@ -135,6 +150,7 @@ impl Calc {
             is_last: false,
             is_of_source: false,
             keeps_origins: false,
+            keeps_batches: false,
             begins_at_once: false,
             has_watermark: false,
             watermark: Timestamp::MIN,
@@ -238,6 +254,7 @@ impl Calc {
         failures.into_iter().flatten().try_for_each(|failure| self.rejects.add(failure, None))
     }
 
+    /// Checks and emits one result. A batch that stays whole passes by, so [`Calc::are_fit`] must know each check.
     #[inline(always)]
     fn emit(
         &mut self,
@@ -249,8 +266,7 @@ impl Calc {
             if row[time.column].is_missing() {
                 self.reject(&mut change, format!("the event time {} is NULL", time.name))?;
             } else {
-                at = Timestamp(row[time.column].int() + time.offset);
-                at = time.zone.map_or(at, |zone| zone.last_instant(at.0));
+                at = time.of(&row[time.column]);
             }
         }
         if let Some(FineTimes { columns, .. }) = &self.fine_times {
@@ -368,6 +384,9 @@ impl Operator<RowChange> for Calc {
         mut change: RowChange,
         out: &mut C,
     ) -> Result {
+        if let Some(rows) = change.batch.take() {
+            return self.process_batch(*rows, out);
+        }
         if self.is_of_source && change.is_empty() {
             self.emit_gathered(out)?;
             return out.collect(at, change);
@@ -376,6 +395,7 @@ impl Operator<RowChange> for Calc {
         if self.view.has_summaries
             && let Some((rows, _)) = change.as_summary()
         {
+            self.emit_gathered(out)?;
             self.rejects.log.accept(rows);
             return out.collect(at, change);
         }

@@ -66,6 +66,9 @@ impl Summarizer {
         if calls.iter().any(can_grow) || key_types.any(|key| key.is_floating() || key.is_nested()) {
             return None;
         }
+        if !input.program.suits_columns(&input.columns) {
+            return None;
+        }
 
         Some(Summarizer {
             program: input.program.clone(),
@@ -188,10 +191,9 @@ impl Summarizer {
 
 impl Summarize for Summarizer {
     fn add(&mut self, batch: &Batch) -> bool {
-        if self.bytes > MAX_BYTES {
+        let Some(batch) = self.program.run_on_columns(batch, &self.columns, |_| {}) else {
             return false;
-        }
-        let Some(batch) = self.program.run_on_columns(batch, &self.columns) else { return false };
+        };
         let values_of = |call: &Call| Some(from_array(&batch.columns[call.column?]));
         let arguments: Vec<_> = self.calls.iter().map(values_of).collect();
         if self
@@ -218,6 +220,19 @@ impl Summarize for Summarizer {
             }
         }
         true
+    }
+
+    fn is_full(&self) -> bool {
+        self.bytes > MAX_BYTES
+    }
+
+    fn counts(&self) -> (u64, u64) {
+        (self.rows.iter().sum(), self.keys.len() as u64)
+    }
+
+    fn rounds(&self) -> bool {
+        let sums = |call: &Call| call.function != Aggregate::Count && !call.function.chooses();
+        self.calls.iter().any(|call| sums(call) && call.argument_type.is_floating())
     }
 
     fn into_summaries(self: Box<Self>) -> Box<dyn Iterator<Item = Result<RowChange>>> {

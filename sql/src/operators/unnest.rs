@@ -113,7 +113,10 @@ impl Operator<RowChange> for Unnest {
             let before = change.before.as_ref().and_then(|row| self.shape.next_row(row, old));
             let after = change.after.as_ref().and_then(|row| self.shape.next_row(row, new));
             if before.is_some() || after.is_some() {
-                out.collect(*at, RowChange { before, after, origin: change.origin.clone() })?;
+                out.collect(
+                    *at,
+                    RowChange { origin: change.origin.clone(), ..RowChange::new(before, after) },
+                )?;
             } else {
                 self.waiting.pop_front();
                 self.cursors = Default::default();

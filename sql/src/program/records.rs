@@ -1,7 +1,7 @@
 //! Converts the records of a program to rows and back, a batch at a time.
 
-use crate::calc::BATCH_ROWS;
 use crate::row::arrays::{from_array, to_array};
+use crate::row::read_rows::BATCH_ROWS;
 use crate::row::{Row, Value, ValueResult, types};
 use arrow::array::ArrayRef;
 use arrow::compute::{CastOptions, cast_with_options};

@@ -1,21 +1,19 @@
-//! Values as Arrow's arrays, and back. Arrays exist only while an expression is computed.
+//! Values as Arrow's arrays, and back.
 
 use super::Value;
 use super::time::DAY_MILLIS;
 use arrow::array::{
-    Array, ArrayRef, AsArray, BinaryArray, BooleanArray, ListArray, PrimitiveArray, StringBuilder,
-    StructArray, new_null_array,
+    Array, ArrayRef, AsArray, BinaryArray, BooleanArray, ListArray, NullBufferBuilder,
+    PrimitiveArray, StringBuilder, StructArray, new_null_array,
 };
 use arrow::buffer::{NullBuffer, OffsetBuffer};
 use arrow::datatypes::*;
+use std::borrow::Borrow;
 use std::sync::Arc;
 
 pub fn to_array(values: &[&Value], data_type: &DataType) -> ArrayRef {
     let present = || values.iter().map(|value| (!value.is_null()).then_some(*value));
     match data_type {
-        DataType::Boolean => {
-            Arc::new(BooleanArray::from_iter(present().map(|value| value.map(Value::is_true))))
-        }
         DataType::Utf8 => {
             let bytes = values.iter().map(|value| value.text().len()).sum();
             let mut texts = StringBuilder::with_capacity(values.len(), bytes);
@@ -24,6 +22,41 @@ pub fn to_array(values: &[&Value], data_type: &DataType) -> ArrayRef {
         }
         DataType::Binary => {
             Arc::new(BinaryArray::from_iter(present().map(|value| value.map(Value::bytes))))
+        }
+        DataType::List(item) => {
+            let offsets =
+                OffsetBuffer::from_lengths(values.iter().map(|value| value.items().len()));
+            let items: Vec<_> = values.iter().flat_map(|value| value.items()).collect();
+            Arc::new(ListArray::new(
+                item.clone(),
+                offsets,
+                to_array(&items, item.data_type()),
+                nulls(values),
+            ))
+        }
+        DataType::Struct(fields) => {
+            let columns = fields.iter().enumerate().map(|(index, field)| {
+                let parts =
+                    values.iter().map(|value| value.items().get(index).unwrap_or(Value::NULL));
+                to_array(&parts.collect::<Vec<_>>(), field.data_type())
+            });
+            Arc::new(StructArray::new(fields.clone(), columns.collect(), nulls(values)))
+        }
+        _ => to_fixed_array(values.iter().copied(), data_type)
+            .unwrap_or_else(|| new_null_array(data_type, values.len())),
+    }
+}
+
+/// Does the same for a type whose values all have one size; `None` for any other.
+#[inline]
+pub fn to_fixed_array(
+    values: impl ExactSizeIterator<Item: Borrow<Value>>,
+    data_type: &DataType,
+) -> Option<ArrayRef> {
+    Some(match data_type {
+        DataType::Boolean => {
+            let truth = |value: &Value| (!value.is_null()).then(|| value.is_true());
+            Arc::new(BooleanArray::from(Vec::from_iter(values.map(|value| truth(value.borrow())))))
         }
         DataType::Int8 => numbers::<Int8Type>(values, data_type, |value| value.int() as i8),
         DataType::Int16 => numbers::<Int16Type>(values, data_type, |value| value.int() as i16),
@@ -49,27 +82,8 @@ pub fn to_array(values: &[&Value], data_type: &DataType) -> ArrayRef {
         DataType::Timestamp(..) => {
             numbers::<TimestampMillisecondType>(values, data_type, Value::int)
         }
-        DataType::List(item) => {
-            let offsets =
-                OffsetBuffer::from_lengths(values.iter().map(|value| value.items().len()));
-            let items: Vec<_> = values.iter().flat_map(|value| value.items()).collect();
-            Arc::new(ListArray::new(
-                item.clone(),
-                offsets,
-                to_array(&items, item.data_type()),
-                nulls(values),
-            ))
-        }
-        DataType::Struct(fields) => {
-            let columns = fields.iter().enumerate().map(|(index, field)| {
-                let parts =
-                    values.iter().map(|value| value.items().get(index).unwrap_or(Value::NULL));
-                to_array(&parts.collect::<Vec<_>>(), field.data_type())
-            });
-            Arc::new(StructArray::new(fields.clone(), columns.collect(), nulls(values)))
-        }
-        _ => new_null_array(data_type, values.len()),
-    }
+        _ => return None,
+    })
 }
 
 fn nulls(values: &[&Value]) -> Option<NullBuffer> {
@@ -79,14 +93,24 @@ fn nulls(values: &[&Value]) -> Option<NullBuffer> {
         .then(|| values.iter().map(|value| !value.is_null()).collect())
 }
 
+#[inline]
 fn numbers<T: ArrowPrimitiveType>(
-    values: &[&Value],
+    values: impl ExactSizeIterator<Item: Borrow<Value>>,
     data_type: &DataType,
     get: impl Fn(&Value) -> T::Native,
 ) -> ArrayRef {
-    let numbers: Vec<_> = values.iter().map(|value| get(value)).collect();
+    let mut missing = Vec::new();
+    let numbers = Vec::from_iter(values.enumerate().map(|(index, value)| {
+        if value.borrow().is_null() {
+            missing.push(index);
+        }
+        get(value.borrow())
+    }));
+
+    let mut nulls = NullBufferBuilder::new_with_len(numbers.len());
+    missing.into_iter().for_each(|index| nulls.set_bit(index, false));
     Arc::new(
-        PrimitiveArray::<T>::new(numbers.into(), nulls(values)).with_data_type(data_type.clone()),
+        PrimitiveArray::<T>::new(numbers.into(), nulls.finish()).with_data_type(data_type.clone()),
     )
 }
 

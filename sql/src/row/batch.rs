@@ -7,10 +7,14 @@ use super::{Row, Value};
 use arrow::array::{ArrayRef, AsArray, BooleanArray, Int64Array, new_null_array};
 use arrow::compute::{FilterBuilder, cast};
 use arrow::datatypes::{DataType, Date32Type, Decimal128Type, Int64Type, TimeUnit};
+use std::sync::Arc;
 use tidegate_connectors::files::Columns;
 
 /// The last day of 9999 is beyond the instants that the connectors can read.
 const USUAL_MICROS: std::ops::Range<i64> = time::RANGE.start..time::RANGE.end - 2 * DAY_MICROS;
+
+/// The rows whose values are made together. The allocator serves only so many from its cache.
+const ROWS_AT_ONCE: usize = 128;
 
 /// Some rows, with an array for each of their columns.
 #[derive(Clone)]
@@ -63,11 +67,22 @@ impl Batch {
         Some(Batch { rows: filter.count(), columns: columns.collect::<Option<_>>()? })
     }
 
-    pub fn to_rows(&self) -> impl Iterator<Item = Row> + use<> {
-        let mut columns: Vec<Vec<Value>> =
-            self.columns.iter().map(|column| from_array(column)).collect();
-        (0..self.rows).map(move |row| {
-            columns.iter_mut().map(|values| std::mem::take(&mut values[row])).collect()
+    /// Iterates over its rows. Columns with the same array share their values, because state may keep both.
+    pub fn to_rows(&self) -> impl Iterator<Item = Row> {
+        let original_of = |column| self.columns.iter().position(|known| Arc::ptr_eq(known, column));
+        let originals: Vec<_> = self.columns.iter().filter_map(original_of).collect();
+
+        (0..self.rows).step_by(ROWS_AT_ONCE).flat_map(move |start| {
+            let count = ROWS_AT_ONCE.min(self.rows - start);
+            let mut columns: Vec<Vec<Value>> = Vec::with_capacity(self.columns.len());
+            for (column, original) in self.columns.iter().zip(&originals) {
+                let copy = columns.get(*original).cloned();
+                columns.push(copy.unwrap_or_else(|| from_array(&column.slice(start, count))));
+            }
+
+            (0..count).map(move |row| {
+                columns.iter_mut().map(|values| std::mem::take(&mut values[row])).collect()
+            })
         })
     }
 }

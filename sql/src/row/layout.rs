@@ -3,6 +3,7 @@
 use super::types::DeclaredTime;
 use super::{Row, Value};
 use arrow::datatypes::{DataType, FieldRef, TimeUnit};
+use std::any::Any;
 use std::sync::Once;
 use tidegate::prelude::OnError;
 use tidegate_connectors::format::text::Numbers;
@@ -192,6 +193,13 @@ impl Layout {
     /// Gives these columns to the rows that `code` reads.
     pub fn during<R>(&'static self, code: impl FnOnce() -> R) -> R {
         LateType(self).during(code)
+    }
+
+    /// Returns the layout that is [in force](Layout::during).
+    #[inline]
+    pub fn current() -> Option<&'static Layout> {
+        let description: &'static dyn Any = LateType::current().0;
+        description.downcast_ref()
     }
 
     pub fn row(&'static self, values: Row) -> TableRow {

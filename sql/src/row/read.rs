@@ -1,6 +1,7 @@
 //! Reads a row from any format, with the columns of the [`Layout`] that is in force.
 
 mod cell;
+mod csv_columns;
 mod debezium_times;
 mod exact;
 #[cfg(test)]
@@ -13,10 +14,9 @@ use serde::Deserialize;
 use serde::de::{
     DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Unexpected, Visitor,
 };
-use std::any::Any;
 use std::fmt;
 use std::marker::PhantomData;
-use tidegate_connectors::late_type::{LateType, STRUCT_NAME};
+use tidegate_connectors::late_type::STRUCT_NAME;
 
 impl<'de> Deserialize<'de> for TableRow {
     fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
@@ -34,8 +34,7 @@ fn read_record<'de, D: Deserializer<'de>, V: Visitor<'de>>(
     input: D,
     visitor: fn(&'static Layout) -> V,
 ) -> Result<V::Value, D::Error> {
-    let description: &'static dyn Any = LateType::current().0;
-    match description.downcast_ref::<Layout>() {
+    match Layout::current() {
         Some(layout) => input.deserialize_struct(STRUCT_NAME, layout.names, visitor(layout)),
         // A connector only asks what kind of record this is.
         None => input.deserialize_map(WithoutColumns(PhantomData)),

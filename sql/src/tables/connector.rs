@@ -126,6 +126,8 @@ pub struct Abilities {
     /// It is written exactly once, and a job from scratch would add the same rows again.
     pub commits: bool,
     pub allows_lookups: bool,
+    /// Its sink takes [batches](crate::row::RowChange::batch).
+    pub takes_batches: bool,
     pub accepts: Option<Accepts>,
 }
 

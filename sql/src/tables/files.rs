@@ -3,7 +3,7 @@
 mod parquet_schemas;
 
 use super::avro_schema::ReadWith;
-use super::columns::{Pushdown, Scanned, TableColumns};
+use super::columns::{self, Pushdown, Scanned, TableColumns};
 use super::connector::{Abilities, Declaration, Listed, Reads, TableConnector, Writing};
 use super::declared::declare_options;
 use super::folders::FolderColumn;
@@ -220,9 +220,9 @@ impl Files {
 
     fn csv_source(
         &self,
-        table: &Table,
+        Reading { table, columns: read, .. }: &Reading<'_>,
         layout: &Layout,
-    ) -> PlanResult<FileSource<files::Csv<TableRow>>> {
+    ) -> PlanResult<FileSource<files::Csv<Scanned>>> {
         let Files { path, format, .. } = self;
         // Items such as `a;b` could pass for a header and its delimiter, so neither is guessed.
         let has_bare_items = format.rules.item_delimiter.is_some();
@@ -240,7 +240,10 @@ impl Files {
             )?;
         }
 
-        let csv = format.csv_dialect()?.unwrap_or_default().may_omit_names();
+        let mut csv = format.csv_dialect()?.unwrap_or_default().may_omit_names();
+        if let Some(reader) = columns::of_csv(&table.fields(read)) {
+            csv = csv.read_columns(reader);
+        }
         let source = FileSource::with_format(csv, path).skip_lines(self.skipped_lines);
         let source = match has_header {
             Some(has_header) => source.header(has_header),
@@ -320,7 +323,7 @@ impl TableConnector for Files {
                 let is_by_name = format.has_header == Some(true);
                 let layout =
                     layout(if is_by_name { Matching::ByName } else { Matching::ByPosition });
-                reading.with(layout, self.text_source(self.csv_source(table, layout)?, on_error))
+                reading.with(layout, self.text_source(self.csv_source(&reading, layout)?, on_error))
             }
             Kind::Raw => {
                 check_one_text(table, &table.columns)?;

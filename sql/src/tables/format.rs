@@ -2,7 +2,7 @@
 
 use crate::options::{Options, Setting};
 use crate::problem::{PlanResult, refuse};
-use crate::row::layout::{Notation, NullKeys, Rules, TableRow};
+use crate::row::layout::{Notation, NullKeys, Rules};
 use arrow::datatypes::TimeUnit;
 use tidegate_connectors::format::SchemaRegistry;
 use tidegate_connectors::format::text::{Csv, Numbers};
@@ -213,7 +213,7 @@ impl Format {
     }
 
     /// Returns the reader of CSV, if an option makes it differ from the usual one.
-    pub fn csv_dialect(&self) -> PlanResult<Option<Csv<TableRow>>> {
+    pub fn csv_dialect<T>(&self) -> PlanResult<Option<Csv<T>>> {
         let mut csv = self.read(ESCAPE, delimiter)?.map(|escape| Csv::default().escape(escape));
         if self.read(NO_QUOTES, Setting::flag)? == Some(true) {
             csv = Some(csv.unwrap_or_default().quoting(false));

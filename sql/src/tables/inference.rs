@@ -13,6 +13,7 @@ pub use topic::INTERRUPTED;
 use super::Table;
 use super::files::Files;
 use super::format::{Format, Kind};
+use super::print::Dropped;
 use super::source::{IntoChange, Reading, collect};
 use crate::problem::{PlanResult, refuse};
 use crate::row::layout::{Exactness, Layout, Rules, Typing};
@@ -99,7 +100,7 @@ fn first_records<S: Source<Item: IntoChange>>(
     source: S,
     count: usize,
 ) -> PlanResult<Vec<String>> {
-    let table = Table::of(path, Fields::empty(), BlackHole);
+    let table = Table::of(path, Fields::empty(), Dropped);
     let rows = collect(count, |env, stop| {
         // Bad records are left to the job itself, which knows what to do with them.
         let reading = Reading::new(env, &table, &[], OnError::Skip, stop);

@@ -4,7 +4,9 @@ use super::connector::{Abilities, Listed, TableConnector, Writing};
 use super::declared::declare_options;
 use super::{Accepts, Table};
 use crate::problem::PlanResult;
+use crate::row::RowChange;
 use crate::row::text::{self, Style};
+use tidegate::operator::{Sink, SinkWriter};
 use tidegate::prelude::*;
 use tidegate::stream::SinkHandle;
 
@@ -28,7 +30,7 @@ pub const BLACKHOLE: Listed = Listed {
     options: &[OPTIONS],
     open: &|declared| {
         declared.check_options(&[])?;
-        Ok(Box::new(BlackHole))
+        Ok(Box::new(Dropped))
     },
 };
 
@@ -37,8 +39,8 @@ pub struct Printed {
 }
 
 impl TableConnector for Printed {
-    fn abilities(&self, table: &Table) -> Abilities {
-        BlackHole.abilities(table)
+    fn abilities(&self, _: &Table) -> Abilities {
+        Abilities { accepts: Some(Accepts::Changes), ..Abilities::default() }
     }
 
     fn write(&self, Writing { table, rows, .. }: Writing<'_>) -> PlanResult<SinkHandle> {
@@ -57,12 +59,36 @@ impl TableConnector for Printed {
     }
 }
 
-impl TableConnector for BlackHole {
+/// Drops all rows, and counts those of a batch, too.
+#[derive(Clone, Copy)]
+pub(super) struct Dropped;
+
+impl TableConnector for Dropped {
     fn abilities(&self, _: &Table) -> Abilities {
-        Abilities { accepts: Some(Accepts::Changes), ..Abilities::default() }
+        Abilities { accepts: Some(Accepts::Changes), takes_batches: true, ..Abilities::default() }
     }
 
     fn write(&self, writing: Writing<'_>) -> PlanResult<SinkHandle> {
-        Ok(writing.rows.sink("sink", BlackHole))
+        Ok(writing.rows.sink("sink", Dropped))
+    }
+}
+
+impl Sink<RowChange> for Dropped {
+    type Writer = Dropped;
+
+    fn open(&self, _: &mut OpenContext<'_>) -> Result<Dropped> {
+        Ok(Dropped)
+    }
+}
+
+impl SinkWriter<RowChange> for Dropped {
+    #[inline]
+    fn write(&mut self, at: Timestamp, change: RowChange) -> Result {
+        BlackHole.write(at, change)
+    }
+
+    #[inline]
+    fn weight_of(&self, change: &RowChange) -> u64 {
+        change.batch.as_ref().map_or(1, |rows| rows.batch.rows as u64)
     }
 }

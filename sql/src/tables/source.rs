@@ -1,22 +1,20 @@
-//! Runs a connector's source with the columns of a table, and gives each row its origin.
+//! Runs a connector's source with the columns of a table.
 
-use super::columns::{Pushdown, Summarize};
+use super::columns::Pushdown;
 use super::folders::FolderColumn;
+use super::labels::{Labelling, Labels, Record, Summaries};
 use super::{Metadata, Rows, Table};
 use crate::problem::PlanResult;
 use crate::row::layout::{KeyRow, Layout, Rules, TableRow, Typing};
-use crate::row::zones::{self, LocalZone};
-use crate::row::{Origin, Row, RowChange, Value};
+use crate::row::zones::LocalZone;
+use crate::row::{Row, RowChange};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use tidegate::checkpoint::CheckpointId;
 use tidegate::job::LocalRunner;
-use tidegate::operator::{
-    Backlog, Poll, RecordOrigin, Signal, Source, SourceReader, StateParameters,
-};
+use tidegate::operator::{Backlog, Poll, Source, SourceReader, StateParameters};
 use tidegate::prelude::*;
-use tidegate_engine::origin::KeptOrigin;
 
 /// The longest that a quiet source sleeps without seeing whether it should stop.
 const STOP_INTERVAL: Duration = Duration::from_millis(500);
@@ -59,6 +57,8 @@ pub struct Reading<'a> {
     /// The columns that rows get from the path of their file.
     pub folders: Vec<FolderColumn>,
     pub pushdown: Pushdown,
+    /// Its readers take [batches](RowChange::batch).
+    pub allows_batches: bool,
 }
 
 /// The way in which the fields of a record find their columns.
@@ -86,6 +86,7 @@ impl<'a> Reading<'a> {
             parameters: StateParameters::default(),
             folders: Vec::new(),
             pushdown: Pushdown::default(),
+            allows_batches: false,
         }
     }
 
@@ -145,6 +146,7 @@ impl<'a> Reading<'a> {
             key: self.table.key_names().join(", "),
             parameters: self.parameters.clone(),
             pushdown: self.pushdown.clone(),
+            allows_batches: self.allows_batches,
         };
         self.env.source(&self.table.name, source).boxed()
     }
@@ -183,20 +185,6 @@ pub fn collect(
     let job = env.graph("table")?;
     LocalRunner::new(env.run_settings_mut().clone()).start(job)?.wait()?;
     Ok(rows.values())
-}
-
-/// A record of a connector, which stands for any number of rows.
-pub(super) trait Record {
-    fn emit(self, at: Timestamp, out: &mut Labelling<'_, impl Collector<RowChange>>) -> Result;
-}
-
-impl<T: IntoChange> Record for T {
-    #[inline]
-    fn emit(self, at: Timestamp, out: &mut Labelling<'_, impl Collector<RowChange>>) -> Result {
-        let mut change = self.into_change()?;
-        out.labels.add_to(&mut change, at)?;
-        out.out.collect(at, change)
-    }
 }
 
 /// A record of a connector that stands for a row.
@@ -260,6 +248,7 @@ struct TableSource<S> {
     key: String,
     parameters: StateParameters,
     pushdown: Pushdown,
+    allows_batches: bool,
 }
 
 /// Defines methods that call the same ones of `inner`, with the layout in force.
@@ -277,20 +266,19 @@ impl<S: Source<Item: Record>> Source for TableSource<S> {
 
     fn open(&self, context: &mut OpenContext<'_>) -> Result<Self::Reader> {
         let inner = self.layout.during(|| self.inner.open(context))?;
-        let labels = Labels {
-            times: self.times.clone(),
-            folders: self.folders.clone(),
-            origin: context.origin(),
-            input_number: 0,
-            input: Arc::default(),
-        };
+        let labels = Labels::new(
+            self.times.clone(),
+            self.folders.clone(),
+            context.origin(),
+            self.allows_batches,
+        );
 
-        // The position in a checkpoint would be ahead of the rows that wait in summaries, and restored sums would be
-        // rounded in another order.
-        let has_checkpoints = context.checkpointed() || context.restored_from().0 > 0;
-        let summarizer = self.pushdown.summarizer.as_ref().filter(|_| !has_checkpoints);
         Ok(TableReader {
-            summarizer: summarizer.map(|create| create()),
+            summaries: self
+                .pushdown
+                .summarizer
+                .clone()
+                .and_then(|new| Summaries::open(new, context)),
             inner,
             layout: self.layout,
             stop: self.stop.clone(),
@@ -324,7 +312,7 @@ struct TableReader<R> {
     layout: &'static Layout,
     stop: Stop,
     labels: Labels,
-    summarizer: Option<Box<dyn Summarize>>,
+    summaries: Option<Summaries>,
     is_awaited: bool,
     key: String,
 }
@@ -348,11 +336,12 @@ impl<R: SourceReader<Item: Record>> SourceReader for TableReader<R> {
 
     fn poll<C: Collector<RowChange>>(&mut self, budget: usize, out: &mut C) -> Result<Poll> {
         if self.stop.is_requested() {
+            self.summaries = None;
             return Ok(Poll::End);
         }
 
         let mut labelling =
-            Labelling { labels: &mut self.labels, summarizer: &mut self.summarizer, out };
+            Labelling { labels: &mut self.labels, summaries: &mut self.summaries, out };
         let polled = self.layout.during(|| self.inner.poll(budget, &mut labelling));
         if let Ok(Poll::End) = polled {
             labelling.end_summaries()?;
@@ -367,6 +356,10 @@ impl<R: SourceReader<Item: Record>> SourceReader for TableReader<R> {
             Poll::Wait(time) => Poll::Wait(time.min(STOP_INTERVAL)),
             other => other,
         })
+    }
+
+    fn emit_gathered<C: Collector<RowChange>>(&mut self, out: &mut C) -> Result {
+        self.summaries.as_mut().map_or(Ok(()), |summaries| summaries.emit(out))
     }
 
     delegate! { &Self:
@@ -387,85 +380,5 @@ impl<R: SourceReader<Item: Record>> SourceReader for TableReader<R> {
         known_backlog() -> Backlog;
         completed(checkpoint: CheckpointId) -> Result;
         close() -> Result;
-    }
-}
-
-/// The values that a row gets from the place at which it was read.
-struct Labels {
-    times: Vec<(usize, LocalZone)>,
-    folders: Vec<FolderColumn>,
-    origin: RecordOrigin,
-    input_number: u64,
-    input: Arc<KeptOrigin>,
-}
-
-impl Labels {
-    #[inline]
-    fn add_to(&mut self, change: &mut RowChange, at: Timestamp) -> Result {
-        if let Some((input_number, position)) = self.origin.position() {
-            if input_number != self.input_number {
-                self.input_number = input_number;
-                self.input = Arc::new(self.origin.keep());
-                if let Some(file) = self.origin.file() {
-                    self.folders.iter_mut().try_for_each(|column| column.enter(&file))?;
-                }
-            }
-            change.origin = Some(Origin { input: self.input.clone(), position });
-        }
-
-        if let Some(row) = &mut change.after {
-            // The rows of a database's first snapshot have no time. In Flink, they have that of 1970.
-            self.times.iter().for_each(|(index, zone)| {
-                row[*index] = zones::to_local(&Value::Time(at.0.max(0)), *zone)
-            });
-            for FolderColumn { index, value, .. } in &self.folders {
-                if let Some(index) = index {
-                    row[*index] = value.clone();
-                }
-            }
-        }
-        Ok(())
-    }
-}
-
-/// Turns records into rows with [`Labels`].
-pub(super) struct Labelling<'a, C> {
-    labels: &'a mut Labels,
-    pub summarizer: &'a mut Option<Box<dyn Summarize>>,
-    out: &'a mut C,
-}
-
-impl<C: Collector<RowChange>> Labelling<'_, C> {
-    /// Emits rows of a file, each with its distance from the present position.
-    pub fn emit_rows(&mut self, rows: impl Iterator<Item = (usize, Row)>) -> Result {
-        let (_, [first, _]) = self.labels.origin.position().unwrap_or_default();
-        for (distance, row) in rows {
-            self.labels.origin.set(first + distance as u64, 0);
-            RowChange::insert(row).emit(Timestamp::MIN, self)?;
-        }
-        Ok(())
-    }
-
-    /// Emits the summaries so far. Further rows pass one by one.
-    pub fn end_summaries(&mut self) -> Result {
-        let Some(summarizer) = self.summarizer.take() else { return Ok(()) };
-        summarizer
-            .into_summaries()
-            .try_for_each(|summary| self.out.collect(Timestamp::MIN, summary?))
-    }
-}
-
-impl<T: Record, C: Collector<RowChange>> Collector<T> for Labelling<'_, C> {
-    #[inline]
-    fn collect(&mut self, at: Timestamp, record: T) -> Result {
-        record.emit(at, self)
-    }
-
-    fn has_room(&self) -> bool {
-        self.out.has_room()
-    }
-
-    fn signal(&mut self, signal: Signal) -> Result {
-        self.out.signal(signal)
     }
 }

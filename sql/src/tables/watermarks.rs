@@ -27,7 +27,7 @@ struct Delayed {
 impl WatermarkGenerator<RowChange> for Delayed {
     fn on_record(&mut self, change: &RowChange, at: Timestamp) -> Option<Timestamp> {
         // A deletion has only its key, and the time of its message may be far ahead of the rows' times.
-        if change.after.is_some() {
+        if change.after.is_some() || change.batch.is_some() {
             self.highest = self.highest.max(Some(at));
         }
         None

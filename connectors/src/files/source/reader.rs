@@ -7,8 +7,9 @@ use super::read_options::ReadOptions;
 use super::text::cutter::{Cutter, Rules, trimmed};
 use super::text::form::Form;
 use super::text::header;
+use super::text::line_end::LineEnd;
 use crate::files::read_positions::ReadPositions;
-use crate::format::text::{Bad, Format, Framing};
+use crate::format::text::{Bad, Format, Framing, Together};
 use crate::kit::advice::{MAX_RECORD_BYTES, WESTERN_ENCODING};
 use crate::kit::dead_letters::BadRecords;
 use crate::kit::reader_thread::Received;
@@ -45,6 +46,8 @@ pub struct FileReader<F> {
     block: Option<Block>,
     /// The file of the last block, whose header the format knows.
     mark: Option<Arc<FileMark>>,
+    /// The format has seen no record since that header.
+    is_after_header: bool,
     /// The origin of the current record: its line and offset in the file of `mark`.
     origin: RecordOrigin,
     lines: Arc<LineNumbers>,
@@ -84,6 +87,7 @@ impl<F: Format> FileReader<F> {
             received_bytes: 0,
             block: None,
             mark: None,
+            is_after_header: false,
             origin,
             lines: Arc::default(),
             rows: Rows::default(),
@@ -148,6 +152,7 @@ impl<F: Format> FileReader<F> {
                     self.format
                         .begin(&block.mark.header)
                         .map_err(|why| unusable(&why, block.mark.form))?;
+                    self.is_after_header = true;
                 }
 
                 if self.options.is_followed {
@@ -292,6 +297,54 @@ impl<F: Format> FileReader<F> {
         budget: usize,
         out: &mut C,
     ) -> Result<(usize, usize)> {
+        // A format learns from its first record how to read others together.
+        let is_first = std::mem::take(&mut self.is_after_header);
+        let mut together = 0;
+        while !is_first && let Some(lines) = self.parse_together(block, budget - together, out)? {
+            together += lines;
+        }
+
+        let limit = if is_first { 1 } else { budget - together };
+        let (parsed, emitted) = self.parse_each(block, limit, out)?;
+        Ok((together + parsed, together + emitted))
+    }
+
+    /// Emits at most `budget` lines as one record, if the format can. Returns their number.
+    fn parse_together<C: Collector<F::Item>>(
+        &mut self,
+        block: &mut Block,
+        budget: usize,
+        out: &mut C,
+    ) -> Result<Option<usize>> {
+        let Rules { framing, line_end, max_record_bytes } = self.rules;
+        let are_plain = framing == Framing::Lines && line_end == LineEnd::Newline;
+        if budget == 0 || !are_plain || self.tap.is_wanted() {
+            return Ok(None);
+        }
+
+        // No line within these bytes can be too long.
+        let end = block.end.min(block.start.saturating_add(max_record_bytes));
+        let decoded = self.format.decode_together(&block.bytes[block.start..end], budget);
+        let Some(Together { record, lines, bytes }) = decoded else { return Ok(None) };
+
+        self.origin.set(block.line, block.offset);
+        block.line += lines as u64;
+        block.offset += bytes as u64;
+        block.start += bytes;
+        self.rows.has_good = true;
+        self.progress.backlog.records += lines as u64;
+
+        out.collect(Timestamp::MIN, record)?;
+        Ok(Some(lines))
+    }
+
+    /// Does the same as [`FileReader::parse`], one record at a time.
+    fn parse_each<C: Collector<F::Item>>(
+        &mut self,
+        block: &mut Block,
+        budget: usize,
+        out: &mut C,
+    ) -> Result<(usize, usize)> {
         let mut parsed = 0;
         let mut emitted = 0;
         let Rules { framing, line_end, max_record_bytes } = self.rules;
@@ -415,7 +468,7 @@ impl<F: Format> SourceReader for FileReader<F> {
             let (more, good) = result?;
             parsed += more;
             emitted += good;
-            if !done {
+            if !done && !self.bad.has_room()? {
                 break;
             }
         }

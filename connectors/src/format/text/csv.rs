@@ -1,6 +1,7 @@
 //! Reads comma-separated values with a header, with serde.
 
 mod advice;
+pub(super) mod columns;
 mod options;
 
 use super::infer::{self, Column};
@@ -10,11 +11,13 @@ use super::separator::split_declaration;
 use super::separator::{self, NeededColumns};
 use super::split::Dialect;
 use super::time_rules::{RulesError, TimeRules};
-use super::{Bad, Format, Framing, utf8};
+use super::{Bad, Format, Framing, Together, utf8};
 use crate::kit::advice::NO_QUOTING;
 use crate::mapping::names::{self, FieldNames};
+use columns::CsvColumns;
 use options::Options;
 use serde::de::DeserializeOwned;
+use std::collections::BTreeSet;
 use std::marker::PhantomData;
 use tidegate_engine::checkpoint::StateParameters;
 
@@ -41,6 +44,7 @@ pub struct Csv<T> {
     fields_of_type: Option<Option<FieldNames>>,
     /// The name of each column's field; the name in the header if there is no such field.
     names: Vec<String>,
+    repeats_names: bool,
     /// A warning that is due if rows can be read without some fields.
     warning: Option<String>,
     /// The columns that serde sees: all columns for the first row, then only those for which `T` has fields. By then,
@@ -55,6 +59,9 @@ pub struct Csv<T> {
     /// The text of a row with quotes, after they are removed.
     unquoted: Vec<u8>,
     local_times: LocalTimes,
+    column_reader: Option<CsvColumns<T>>,
+    /// The start of each field in the lines that are read together.
+    starts: Vec<u32>,
     item: PhantomData<fn() -> T>,
 }
 
@@ -67,6 +74,7 @@ impl<T> Default for Csv<T> {
             header: Vec::new(),
             fields_of_type: None,
             names: Vec::new(),
+            repeats_names: false,
             warning: None,
             columns: Vec::new(),
             learned: false,
@@ -75,6 +83,8 @@ impl<T> Default for Csv<T> {
             fields: Vec::new(),
             unquoted: Vec::new(),
             local_times: LocalTimes::default(),
+            column_reader: None,
+            starts: Vec::new(),
             item: PhantomData,
         }
     }
@@ -82,7 +92,8 @@ impl<T> Default for Csv<T> {
 
 impl<T> Clone for Csv<T> {
     fn clone(&self) -> Self {
-        Csv { options: self.options.clone(), ..Csv::default() }
+        let column_reader = self.column_reader.clone();
+        Csv { options: self.options.clone(), column_reader, ..Csv::default() }
     }
 }
 
@@ -164,6 +175,7 @@ impl<T: DeserializeOwned> Csv<T> {
     fn set_header(&mut self, header: Vec<String>) {
         self.header = header;
         self.match_columns();
+        self.repeats_names = BTreeSet::from_iter(&self.names).len() < self.names.len();
 
         self.columns = (0..self.header.len() as u32).collect();
         self.inferred = vec![Column::default(); self.header.len()];
@@ -431,5 +443,9 @@ impl<T: DeserializeOwned + 'static> Format for Csv<T> {
             Err(why @ Bad::Record(_)) => self.read_local_times(record, why),
             read => read,
         }
+    }
+
+    fn decode_together(&mut self, bytes: &[u8], limit: usize) -> Option<Together<T>> {
+        self.read_together(bytes, limit)
     }
 }

@@ -147,7 +147,7 @@ fn for_each_position(wanted: u8, bytes: &[u8], mut found: impl FnMut(u32)) {
 
 /// Returns a bit for each of at most 64 bytes, which is set if it is the wanted one.
 #[inline(always)]
-fn positions_in(piece: &[u8], wanted: u8) -> u64 {
+pub(super) fn positions_in(piece: &[u8], wanted: u8) -> u64 {
     let of_block = |block: &[u8; 16]| {
         u64::from(u8x16::from_array(*block).simd_eq(u8x16::splat(wanted)).to_bitmask())
     };

@@ -57,17 +57,23 @@ impl Cell<'_> {
         self.rules.typing != Typing::Declared
     }
 
-    fn has_fraction(self) -> bool {
+    pub fn has_fraction(self) -> bool {
         matches!(
             self.column.data_type,
             DataType::Float32 | DataType::Float64 | DataType::Decimal128(..)
         )
     }
 
+    /// Returns `true` for a text that stands for `NULL` in CSV, whatever the type.
+    #[inline(always)]
+    pub fn may_be_null(self, text: &str) -> bool {
+        text.is_empty() || self.rules.null_text.as_deref() == Some(text)
+    }
+
     /// Reads the most common texts, which mean the same under all rules.
     #[inline(always)]
     fn of_plain_text(self, text: &str) -> Option<Value> {
-        if text.is_empty() || self.rules.null_text.as_deref() == Some(text) {
+        if self.may_be_null(text) {
             return None;
         }
 
@@ -87,7 +93,7 @@ impl Cell<'_> {
     #[inline(never)]
     fn of_any_text<E: Error>(self, text: &str) -> Result<Value, E> {
         let is_csv = self.rules.notation == Notation::Csv;
-        if is_csv && (text.is_empty() || self.rules.null_text.as_deref() == Some(text)) {
+        if is_csv && self.may_be_null(text) {
             return Ok(Value::Null);
         }
         if let time @ DataType::Timestamp(..) = &self.column.data_type {
