@@ -105,6 +105,9 @@ pub struct Calc {
     pub keeps_origins: bool,
     /// The operators after it take [batches](RowChange::batch).
     pub keeps_batches: bool,
+    /// Its rows are the versions of one total, of which the next step needs only the latest in each turn.
+    pub merges_updates: bool,
+    merged: Option<(Timestamp, RowChange)>,
     /// It feeds the left side of a join that [awaits its table](super::initial_content).
     pub begins_at_once: bool,
     has_watermark: bool,
@@ -151,6 +154,8 @@ impl Calc {
             is_of_source: false,
             keeps_origins: false,
             keeps_batches: false,
+            merges_updates: false,
+            merged: None,
             begins_at_once: false,
             has_watermark: false,
             watermark: Timestamp::MIN,
@@ -303,12 +308,34 @@ impl Calc {
             self.tap.show(self.view.show(&change).as_bytes(), None);
         }
 
+        if self.merges_updates {
+            return self.merge(at, change, out);
+        }
         if let (Some(before), Some(after)) = (&change.before, &change.after)
             && before[..self.keys] != after[..self.keys]
         {
             out.collect(at, RowChange::new(change.before.take(), None))?;
         }
         out.collect(at, change)
+    }
+
+    /// Holds a change until the turn ends, or until one comes that doesn't continue it.
+    #[inline(never)]
+    fn merge(
+        &mut self,
+        at: Timestamp,
+        mut change: RowChange,
+        out: &mut impl Collector<RowChange>,
+    ) -> Result {
+        match self.merged.take() {
+            Some((_, earlier)) if earlier.after.is_some() && earlier.after == change.before => {
+                change.before = earlier.before
+            }
+            Some((at, earlier)) => out.collect(at, earlier)?,
+            None => {}
+        }
+        self.merged = (!self.changes_nothing(&change)).then_some((at, change));
+        Ok(())
     }
 
     /// Removes the versions that lack a required value, and rejects a new one.
@@ -435,19 +462,19 @@ impl Operator<RowChange> for Calc {
     }
 
     fn emit_gathered<C: Collector<RowChange>>(&mut self, out: &mut C) -> Result {
-        if self.changes.is_empty() {
-            return Ok(());
-        }
-        if let Some(doubtful) = &mut self.doubtful {
-            doubtful.note_input();
-        }
+        if !self.changes.is_empty() {
+            if let Some(doubtful) = &mut self.doubtful {
+                doubtful.note_input();
+            }
 
-        // The source may be at another split by now, whose watermark these rows must not move.
-        let present = self.splits.current();
-        self.splits.enter(self.split);
-        let result = self.compute(out);
-        self.splits.enter(present);
-        result
+            // The source may be at another split by now, whose watermark these rows must not move.
+            let present = self.splits.current();
+            self.splits.enter(self.split);
+            let result = self.compute(out);
+            self.splits.enter(present);
+            result?;
+        }
+        self.merged.take().map_or(Ok(()), |(at, change)| out.collect(at, change))
     }
 
     fn watermark<C: Collector<RowChange>>(

@@ -6,6 +6,7 @@ mod held_deletions;
 mod join;
 mod latest;
 mod marks;
+mod merged_totals;
 mod outliving;
 mod top;
 mod windows;

@@ -32,6 +32,8 @@ pub struct JoinStep {
     pub timing: Timing,
     /// Set if each left row has one result, in which this column tells whether it has a partner.
     pub mark: Option<Id>,
+    /// Its right side has the totals of a subquery.
+    pub has_totals: bool,
 }
 
 /// One side of a join.
@@ -145,6 +147,7 @@ impl Planner<'_> {
             method: Method::Symmetric(None),
             timing: self.without_window(),
             mark: None,
+            has_totals: false,
         };
         match as_of {
             Some(time) => self
@@ -361,7 +364,9 @@ impl Planner<'_> {
         let earlier_joins = step.sides.each_ref().map(|side| side.input.traits.changing_joins);
         let [left, right] = step.sides;
         let left = self.compile_input(left, Side::Left, &columns, &required, demand)?;
-        let right = self.compile_input(right, Side::Right, &columns, &required, demand)?;
+        let mut right = self.compile_input(right, Side::Right, &columns, &required, demand)?;
+        // Without a key, each version of the totals revisits all left rows.
+        right.flow.calc.merges_updates = step.has_totals && pairing.keys == 0;
         let parameters = parameters.and(left.parameters).and(right.parameters);
         let slots = [left.slots, right.slots];
         let flows = [left.flow, right.flow];

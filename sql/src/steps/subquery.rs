@@ -368,7 +368,8 @@ impl Planner<'_> {
         let mut outputs = references(&left.columns);
 
         rows.outputs = references(&ids);
-        let step = self.step_of_subquery(left, rows, &ids, &links)?;
+        let step =
+            JoinStep { has_totals: true, ..self.step_of_subquery(left, rows, &ids, &links)? };
 
         let coalesce = self.catalog.get_function_meta("ifnull").expect("it is built in");
         let total = |(id, joined): (&Id, &Id)| match of_nothing.get(id) {
@@ -440,6 +441,7 @@ impl Planner<'_> {
             method: Method::Symmetric(None),
             timing: self.without_window(),
             mark: None,
+            has_totals: false,
         })
     }
 
