@@ -9,7 +9,20 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
-from engines import SQL, answer, applied, attempt, counted, files, folder, newest_checkpoint, run, run_through_kill, saved, wait_until
+from engines import (
+    SQL,
+    answer,
+    applied,
+    attempt,
+    counted,
+    files,
+    folder,
+    newest_checkpoint,
+    run,
+    run_through_kill,
+    saved,
+    wait_until,
+)
 
 BATCH_MODE = "SET 'execution.runtime-mode' = 'batch';"
 ROWS = 1500

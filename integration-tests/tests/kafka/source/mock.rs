@@ -16,7 +16,7 @@ fn mocked(servers: &str) -> KafkaSourceBuilder<Text> {
 }
 
 fn sorted(values: Vec<String>) -> Vec<i64> {
-    let mut numbers: Vec<i64> = values.iter().map(|n| n.parse().unwrap()).collect();
+    let mut numbers: Vec<i64> = values.iter().map(|n| n.parse().expect("it is a number")).collect();
     numbers.sort_unstable();
     numbers
 }
