@@ -47,8 +47,7 @@ fn records_are_read_from_a_cluster_in_this_process() {
         }
         seen.len() >= 2100
     });
-    let written: i64 = (0..4).map(|partition| topic.end(partition)).sum();
-    assert_eq!(sorted(seen.unwrap()), Vec::from_iter(0..2100), "the topic has {written} records");
+    assert_eq!(sorted(seen.unwrap()), Vec::from_iter(0..2100));
 }
 
 #[test]
