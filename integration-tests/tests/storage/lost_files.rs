@@ -146,7 +146,9 @@ fn a_resting_job_reports_a_lost_file_of_rocksdb_and_uploads_it_again() {
 #[test]
 fn going_back_to_a_damaged_checkpoint_of_rocksdb_spares_the_newest() {
     let folder = folder();
-    let job = Job { output: Output::SingleFile, spills: true, ..Job::new(folder.path()) };
+    // With logs, a checkpoint has files of RocksDB only once an upload in the background has ended.
+    let job = Job { spills: true, logs_changes: false, ..Job::new(folder.path()) };
+    let job = Job { output: Output::SingleFile, ..job };
     job.fail_at(8);
     let file = file_of_rocksdb(&*job.storage(), 4);
     let intact = fs::read(&file).expect("it exists");
